@@ -10,6 +10,8 @@ use std::net::{IpAddr, SocketAddr};
 const MAX_SEGMENTS: usize = 64;
 /// The most bytes in one call, which must fit into one IP packet with its headers.
 const MAX_BYTES: usize = 65_000;
+/// The initial capacity for one peer and length, in bytes: about 25 rejections.
+const INITIAL_BYTES: usize = 8 << 10;
 
 /// What datagrams must have in common to be sent together.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -30,7 +32,8 @@ impl Batch {
     /// Adds a datagram. Returns `false` if it is empty or too long for a batch.
     pub(super) fn add(&mut self, bytes: &[u8], to: SocketAddr, from: IpAddr) -> bool {
         let Ok(length @ 1..) = u16::try_from(bytes.len()) else { return false };
-        self.0.entry(Segments { to, from, length }).or_default().extend_from_slice(bytes);
+        let group = self.0.entry(Segments { to, from, length }).or_insert_with(|| Vec::with_capacity(INITIAL_BYTES));
+        group.extend_from_slice(bytes);
         true
     }
 
