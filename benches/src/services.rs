@@ -12,7 +12,7 @@ use crate::{Benchmark, Options, beside, node, rtpengine};
 
 /// The callee's codec, the number of calls, and the most that a call may cost relative to rtpengine. The calls keep
 /// either switch well below one core.
-const CODECS: [(&str, usize, f64); 3] = [("PCMU", 50, 0.6), ("G722", 25, 0.6), ("opus", 8, 0.8)];
+const CODECS: [(&str, usize, f64); 3] = [("PCMU", 100, 0.6), ("G722", 50, 0.6), ("opus", 8, 0.8)];
 /// The most delay that transcoding may add in one direction.
 const DELAY_LIMIT_MS: f64 = 20.0;
 /// The announcements that one core must be able to play at the same time.

@@ -20,7 +20,7 @@ const RELAYED_LIMIT: f64 = 1.0;
 /// The CPS of the comparison with relayed media, at which both switches together fit on one core.
 const RELAYED: f64 = 100.0;
 /// The same without media.
-const TOGETHER: f64 = 300.0;
+const TOGETHER: f64 = 500.0;
 /// The CPS at which every switch is measured.
 const LOW: f64 = 1000.0;
 /// The search for the peak starts here and multiplies by [`STEP`] until a short window fails, then halves the interval
