@@ -67,8 +67,7 @@ impl MediaPath {
     fn limit(self) -> f64 {
         match self {
             Self::Kernel => 0.18,
-            Self::Userspace | Self::Shared | Self::SharedSrtp => 0.45,
-            Self::Srtp => 0.55,
+            Self::Userspace | Self::Srtp | Self::Shared | Self::SharedSrtp => 0.45,
         }
     }
 }
