@@ -15,13 +15,13 @@ const SIZE: usize = size_of::<libc::pthread_mutex_t>();
 
 /// Holds the mutex until it is dropped or the process dies.
 pub(crate) struct Lifeline {
-    _release: mpsc::Sender<()>,
+    _release: mpsc::SyncSender<()>,
 }
 
 impl Lifeline {
     /// Also returns the descriptor for [`wait`].
     pub(crate) fn hold() -> io::Result<(Self, OwnedFd)> {
-        let ((release, released), (report, reported)) = (mpsc::channel::<()>(), mpsc::channel());
+        let ((release, released), (report, reported)) = (mpsc::sync_channel::<()>(0), mpsc::sync_channel(1));
         // Other threads may end while the process lives.
         std::thread::Builder::new().name("lifeline".to_owned()).spawn(move || match Mapping::create_locked() {
             Ok((_mapping, memory)) => drop((report.send(Ok(memory)), released.recv())),
