@@ -36,6 +36,8 @@ const REPEAT: Duration = Duration::from_secs(4);
 const RECENT: usize = 8;
 /// The interval between a starved node's attempts to give up Raft leadership.
 const RESIGN: Duration = Duration::from_secs(3);
+/// The time allowed for the cluster to commit the end of a drain after the uplink is restored.
+const UNDRAIN: Duration = Duration::from_secs(5);
 
 /// What the monitor's loops have observed.
 struct Observed {
@@ -44,6 +46,8 @@ struct Observed {
     starvation: Starvation,
     /// When any SIP or media last arrived.
     traffic_at: Instant,
+    /// Until when a drain counts as caused by lost SIP.
+    sip_drain_until: Instant,
     /// The relay's packet count at the last sample.
     packets: u64,
     has_sessions: bool,
@@ -70,6 +74,7 @@ impl Observed {
             media: Uplink::new(now),
             starvation: Starvation::default(),
             traffic_at: now,
+            sip_drain_until: Instant::ORIGIN,
             packets: 0,
             has_sessions: false,
             pinged: Vec::new(),
@@ -231,7 +236,11 @@ impl Monitor {
         }
         let Health { is_lost, is_unreachable, is_starved } = observed.health;
         let has_lost_only_sip = observed.sip.is_unreachable() && !is_unreachable;
-        let has_only_media = has_lost_only_sip && observed.media.quiet(now) < QUIET;
+        // The drain outlasts the outage, and connections that broke during it do not return with the SIP ports.
+        if observed.sip.is_lost() {
+            observed.sip_drain_until = now + UNDRAIN;
+        }
+        let has_only_media = now < observed.sip_drain_until && !is_unreachable && observed.media.quiet(now) < QUIET;
         here.cluster.reach.has_only_media.store(has_only_media, Ordering::Relaxed);
         let quiet = if has_lost_only_sip { observed.sip.quiet(now) } else { now.since(observed.traffic_at) };
         let is_here = |call| here.takeover.may_have(here, call) || here.directory.find(call).is_some();

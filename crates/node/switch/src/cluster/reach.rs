@@ -37,7 +37,7 @@ pub(crate) struct Reach {
     guests: Mutex<FxHashSet<CallId>>,
     /// Signalled when this node's reachability report should be sent at once.
     pub(crate) changed: Notify,
-    /// This node has lost its SIP, but still receives media.
+    /// This node has lost its SIP or is recovering from that, but still receives media.
     pub(crate) has_only_media: AtomicBool,
     /// An operator has drained this node, so the return of its uplink must not end the drain.
     pub(crate) is_kept_drained: AtomicBool,
