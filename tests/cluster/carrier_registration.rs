@@ -112,6 +112,10 @@ fn an_isolated_site_leaves_the_registration_with_the_majority() {
     for other in others {
         cluster.cut_from(isolated, other);
     }
+    // Probes of a node's SIP port come from the host's default address, and would show that it still runs.
+    for node in ["fra-1", "lon-1", "ams-1"] {
+        cluster.cut_from(node, IpAddr::from([127, 0, 0, 1]));
+    }
     // The isolated node decides on its second fetch.
     let is_renewed = eventually(WAIT, || {
         let (has_decided, bound) = (carrier.fetches >= 2, carrier.serve());
