@@ -99,11 +99,11 @@ api:
 	@scripts/install build kernel api
 	@$(ENV); cargo build --workspace --bin tandem --test start && scripts/check-api "$$CARGO_TARGET_DIR/debug/tandem" $(ARGS)
 
-# Prints the table of docs/operate/failover.md. FAILURES='Drain,Site down' selects columns. `--test start` builds the executable.
-network:
-	@scripts/install build test network
-	@$(ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
-	TANDEM_TEST_TIMING=1 cargo test --workspace --test start --test network -- --ignored --nocapture --test-threads 1 $(ARGS)
+# Prints the table of docs/operate/failover.md. FAILURES='Drain,Site down' selects columns.
+network: release
+	@scripts/install test network
+	@$(ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/release/tandem"; \
+	TANDEM_TEST_TIMING=1 cargo test --workspace --test network -- --ignored --nocapture --test-threads 1 $(ARGS)
 
 # Runs one simulation per seed, on all cores, in an optimised build. A failing seed prints the violation.
 SEEDS ?= 1000
