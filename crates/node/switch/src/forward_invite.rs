@@ -113,7 +113,7 @@ impl InviteForwarder {
     }
 
     /// Like [`Self::follow`], for a retransmitted INVITE. If its node has failed, it is dropped until the call is known
-    /// not to have been taken over. Only then is the result `false`, so that it starts the call anew.
+    /// not to have been taken over. Only then is the result `false`, so that it starts the call again.
     pub(crate) fn follow_invite(
         &self,
         here: &Arc<Calls>,
