@@ -23,9 +23,8 @@ pub struct System;
 impl Net for System {
     fn bind(&self, at: SocketAddr, sockets: usize, dscp: u8) -> io::Result<Vec<Box<dyn Datagrams>>> {
         // Bind exclusively first: SO_REUSEPORT would let a second node share the address, and the kernel would split
-        // the traffic.
-        drop(open(at, false, dscp)?);
-        let first = open(at, true, dscp)?;
+        // the traffic. That socket stays open, because a closed one keeps its port while another thread refers to it.
+        let first = open(at, false, dscp)?;
         let local = first.local()?;
         let mut all = vec![first];
         for _ in 1..sockets.max(1) {
@@ -129,9 +128,11 @@ fn is_assigned(address: SocketAddr) -> bool {
     }
 }
 
-fn open(address: SocketAddr, shared: bool, dscp: u8) -> io::Result<Box<dyn Datagrams>> {
-    let socket = socket::datagrams(address, shared, dscp)?;
+/// Binds a socket that later ones can join. Only with `joins` may the address be in use already.
+fn open(address: SocketAddr, joins: bool, dscp: u8) -> io::Result<Box<dyn Datagrams>> {
+    let socket = socket::datagrams(address, joins, dscp)?;
     socket.bind(&address.into())?;
+    socket.set_reuse_port(true)?;
     let socket = socket::register(socket.into())?;
     if address.ip().is_unspecified() { Ok(Box::new(WildcardSocket::new(socket)?)) } else { Ok(Box::new(socket)) }
 }
@@ -139,6 +140,14 @@ fn open(address: SocketAddr, shared: bool, dscp: u8) -> io::Result<Box<dyn Datag
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn sockets_of_one_node_share_an_address_but_a_second_node_cannot() {
+        let sockets = System.bind("127.0.0.1:0".parse().unwrap(), 3, 0).unwrap();
+        let at = sockets[0].local().unwrap();
+        assert_eq!(Vec::from_iter(sockets.iter().map(|socket| socket.local().unwrap())), [at; 3]);
+        assert_eq!(System.bind(at, 1, 0).err().map(|error| error.kind()), Some(io::ErrorKind::AddrInUse));
+    }
 
     #[tokio::test]
     async fn a_batch_keeps_the_order_and_source_of_its_datagrams() {
