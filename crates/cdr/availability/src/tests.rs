@@ -49,6 +49,17 @@ fn a_node_that_fails_after_the_first_tick_of_a_new_cluster_leaves_no_gap() {
 }
 
 #[test]
+fn a_node_that_starts_just_before_all_fail_does_not_split_the_outage() {
+    let gaps = |between| {
+        let timeline = Timeline::new([served(0, 100), between, served(150, 200)], at(200));
+        Vec::from_iter(timeline.outages(at(0)..at(200)).cloned())
+    };
+    let down = |since, until| span(Subject::Cluster, SwitchDown, since, until);
+    assert_eq!(gaps(served(102, 102)), [down(100, 150)]);
+    assert_eq!(gaps(served(102, 110)), [down(100, 102), down(110, 150)]);
+}
+
+#[test]
 fn a_node_is_in_service_between_ticks_unless_it_stalls() {
     let mut uptime = Uptime::default();
     uptime.tick(clocks(100, 100), true, true);

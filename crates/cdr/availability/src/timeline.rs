@@ -65,6 +65,12 @@ impl Timeline {
         while matches!(&served[..], [first, next, ..] if is_one_tick(first) && resumed.contains(&next.since)) {
             served.remove(0);
         }
+        // Nodes save their time in service at different moments, so a single tick between two gaps ends no outage.
+        for at in (1..served.len().saturating_sub(1)).rev() {
+            if is_one_tick(&served[at]) && !served[at..=at + 1].iter().any(|span| resumed.contains(&span.since)) {
+                served.remove(at);
+            }
+        }
         let gaps = served.iter().zip(served.iter().skip(1)).filter_map(|(before, after)| {
             let condition = if resumed.contains(&after.since) { Condition::NotMeasured } else { Condition::SwitchDown };
             Some(Span { subject: Subject::Cluster, condition, since: before.until?, until: Some(after.since) })
