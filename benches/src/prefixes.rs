@@ -3,7 +3,7 @@
 //! We measure the percentiles by reading the clock around each lookup, so they include the
 //! clock's own cost, which is printed too.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use primitives::clock::Wall;
 use routing::index::PrefixIndex;
 use routing::{Origin, Query, View};
@@ -41,7 +41,7 @@ fn prefixes() -> Vec<Prefix> {
     let mut set = BTreeSet::new();
     while set.len() < PREFIXES {
         let country = ["1", "44", "49", "86", "91"][rng.below(5) as usize].to_owned();
-        let head = if rng.below(3) == 0 { rng.digits(2) } else { country };
+        let head = if rng.below(3) == 0 { (10 + rng.below(90)).to_string() } else { country };
         let more = 1 + rng.below(9);
         set.insert((head + &rng.digits(more)).parse::<Prefix>().expect("digits"));
     }
@@ -161,11 +161,13 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
             explain: false,
             quality: None,
         };
-        black_box(view.plan(&query)).is_ok()
+        view.plan(&query)
     };
-    assert!(numbers.iter().all(|number| plan(number)));
+    for number in &numbers {
+        plan(number).with_context(|| format!("cannot route {number}"))?;
+    }
     sample("a whole call planned", LIMIT, &|number| {
-        black_box(plan(number));
+        drop(black_box(plan(number)));
     });
     Ok(figures)
 }
