@@ -109,9 +109,10 @@ fn baresip_leaves_one_message_while_its_site_is_killed() {
     let mut phone = Baresip::start(&lab, 10, "+447700900555", 1);
     phone.set_audio(&Vec::from_iter(pitches().flat_map(|hz| audio::tone(hz, 1000))));
     phone.dial(DID, &cluster.member("lon-1").sip());
-    wait_until("another site has the start", WAIT, || seconds().iter().sum::<usize>() >= 3);
+    wait_until("another site has the start", WAIT, || seconds().iter().any(|count| *count >= 3));
     cluster.kill("lon-1");
-    wait_until("the recording continues", WAIT, || seconds().iter().all(|count| *count >= 3));
+    let enough = seconds().map(|count| count + 3);
+    wait_until("the recording continues", WAIT, || seconds().into_iter().zip(enough).all(|(now, least)| now >= least));
     phone.hang_up();
 
     let samples = mailbox.audio(&mailbox.wait(1)[0]);
