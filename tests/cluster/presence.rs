@@ -98,7 +98,9 @@ fn subscriptions_and_stored_texts_survive_their_site() {
     report(&server, &lon, "ann", 2);
     ann.shows("subscribed 2/0 (0/0)");
     let expected = json!({ "user": "ann", "status": "away", "note": "lunch", "new_voicemails": 2 });
-    assert_eq!(api(&cluster, "GET", "presence", "").1["users"][0], expected);
+    let listed = || api(&cluster, "GET", "presence", "").1["users"][0].clone();
+    wait_until("the API's node has applied the report", WAIT, || listed()["new_voicemails"] == 2);
+    assert_eq!(listed(), expected);
 
     let send =
         |to, text| api(&cluster, "POST", "messages", &json!({ "from": "ben", "to": to, "text": text }).to_string());
