@@ -126,7 +126,7 @@ fn next_push(gateway: &TcpListener) -> Value {
 #[test]
 fn forwarded_call_wakes_an_app_although_its_site_is_killed() {
     let lab = Lab::alone();
-    let mut sites = Sites::start(&lab);
+    let sites = Sites::start(&lab);
     let gateway = TcpListener::bind((lab.host(APP), 0)).expect("a port");
     gateway.set_nonblocking(true).expect("a socket");
     let rows = format!(
@@ -143,7 +143,9 @@ fn forwarded_call_wakes_an_app_although_its_site_is_killed() {
     caller.dial(ALICE, &sites.sip());
     next_push(&gateway);
 
-    sites.kill(1);
+    sites.wait_protected(1);
+    // The exit can take seconds on a busy machine, in which the next push would time out.
+    first.signal("KILL");
     let (push, second) = (next_push(&gateway), sites.cluster.other_than(&sites.carrier));
     let app = app(&lab, second, "apns", "SIP/2.0 200");
     wait_until("the caller hears the app", LIMIT, || caller.is_talking() && caller.heard() > 44);
