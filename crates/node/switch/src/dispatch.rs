@@ -255,7 +255,7 @@ impl Dispatcher {
         let request = calls.directory.request_key(peek, called(bytes));
         let message = (Bytes::copy_from_slice(bytes), flow);
         match calls.invite((place, request), message, arrival.handling) {
-            Ok(()) => {}
+            Ok(()) => calls.takeover.invites.note_forwarded(key, peek, flow),
             Err(NoCall::Full | NoCall::NoSupervisor | NoCall::NoShard) => {
                 counters::reject("overload");
                 self.busy(bytes, flow);

@@ -1,11 +1,13 @@
-//! Keeps a retransmitted INVITE from starting a second call beside one that was taken over.
+//! Keeps a retransmitted INVITE from starting a second call beside one that was taken over or forwarded.
 //!
 //! A node may die after a call's first checkpoint and before its 100 Trying, so the caller still retransmits. A node
 //! that starts therefore asks the others which INVITEs they have taken over, and holds new ones back until it knows.
-//! So does a node that had forwarded INVITEs to the failed one.
+//! So does a node that had forwarded INVITEs to the failed one. The replies include the INVITEs that a node was
+//! forwarded, because their forwarder forgets them when it restarts.
 
 use super::records::others;
 use crate::calls::Calls;
+use crate::calls::directory::InviteKey;
 use crate::cluster::{Carried, Wire as _};
 use crate::dispatch::Dispatcher;
 use crate::replication::wire::{Message, NodeIncarnation, POSTPONES, TakenInvites};
@@ -18,6 +20,7 @@ use rustc_hash::FxHashMap;
 use sip::Flow;
 use sip::peek::Peek;
 use siphasher::sip::SipHasher13;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -44,6 +47,8 @@ struct State {
 #[derive(Default)]
 pub(crate) struct Invites {
     state: Mutex<State>,
+    /// The arrival, key and hash of recent INVITEs from other nodes' sockets, oldest first. Overload control bounds it.
+    forwarded: Mutex<VecDeque<(Instant, InviteKey, u64)>>,
     /// Spares new calls the lock while the state is empty.
     is_active: AtomicBool,
 }
@@ -52,6 +57,13 @@ impl Invites {
     /// Records the INVITE of a call that this node takes over.
     pub(super) fn insert(&self, invite: &[u8]) {
         self.extend(Peek::of(invite).map(|peek| hash(&peek.whole())));
+    }
+
+    /// Records the INVITE of a new call if its caller would retransmit it to another node.
+    pub(crate) fn note_forwarded(&self, key: InviteKey, peek: &Peek<'_>, flow: Flow) {
+        if flow.edge != 0 && !flow.transport.is_reliable() {
+            self.forwarded.lock().push_back((supervise::now().mono, key, hash(peek)));
+        }
     }
 
     fn extend(&self, hashes: impl IntoIterator<Item = u64>) {
@@ -64,6 +76,9 @@ impl Invites {
         let mut state = self.state.lock();
         state.taken.retain(|_, since| now.since(*since) < REMEMBERED);
         self.is_active.store(state.held.is_some() || !state.taken.is_empty(), Ordering::Release);
+        let mut forwarded = self.forwarded.lock();
+        let expired = forwarded.partition_point(|(since, ..)| now.since(*since) >= REMEMBERED);
+        forwarded.drain(..expired);
     }
 
     /// Whether an INVITE that matches no local call has been dropped or held back.
@@ -82,7 +97,11 @@ impl Invites {
 
     pub(super) fn reply(&self, here: &Calls, asker: NodeIncarnation) -> TakenInvites {
         let is_complete = has_passed_on(here, asker);
-        TakenInvites { hashes: self.state.lock().taken.keys().copied().collect(), is_complete }
+        let mut hashes: Vec<u64> = self.state.lock().taken.keys().copied().collect();
+        // Without a call, as after a challenge, only a retransmission can replace a lost response.
+        let forwarded = self.forwarded.lock().clone().into_iter();
+        hashes.extend(forwarded.filter_map(|(_, key, hash)| here.directory.find_invite(key).map(|_| hash)));
+        TakenInvites { hashes, is_complete }
     }
 
     /// Returns once `failed` is fenced or has restarted, and the INVITEs that were taken over from it are known here.
