@@ -15,8 +15,8 @@ pub(crate) const SEEDS: std::ops::Range<u64> = 6..11;
 const DISKS: [u64; 4] = [2, 10, 8601, 6129];
 /// The seed of each scenario in the suite.
 const SCENARIO: u64 = 3;
-/// Seeds that have found faults: double charges, wrong billed durations, a lost CDR, a doubled call and a callee without a BYE.
-const REGRESSIONS: [u64; 9] = [126, 131, 175, 261, 279, 342, 384, 765, 1575];
+/// Seeds that have found faults: double charges, wrong billed durations, a lost CDR, doubled calls and a callee without a BYE.
+const REGRESSIONS: [u64; 10] = [126, 131, 175, 261, 279, 338, 342, 384, 765, 1575];
 /// The malloc settings for a run: its one busy thread uses the main arena with huge pages, and never returns memory.
 /// That affects a third of its time.
 const MALLOC: &str = "glibc.malloc.arena_max=1:glibc.malloc.top_pad=67108864:glibc.malloc.trim_threshold=1073741824:\

@@ -332,12 +332,12 @@ impl Cluster {
         self.reach.report_matches(self.me(), |report| report.is_lost)
     }
 
-    /// Whether this node is still starting and would reject every request: it is waiting for its shards or, if it is
-    /// drained, for a link to the nodes that take its calls.
+    /// Whether this node is still starting and would reject every request: it is waiting for its ID, its shards or, if
+    /// it is drained, for a link to the nodes that take its calls.
     pub(crate) fn is_entering(&self) -> bool {
         let is_due =
             |member: &Member| !member.witness && (member.liveness != Liveness::Draining || !self.reaches_others());
-        self.replicated().member(self.me()).is_some_and(is_due) && !self.is_settled()
+        self.me() == 0 || self.replicated().member(self.me()).is_some_and(is_due) && !self.is_settled()
     }
 
     /// Whether a call can be forwarded to another node that carries calls.
