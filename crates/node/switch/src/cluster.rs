@@ -340,6 +340,14 @@ impl Cluster {
         self.me() == 0 || self.replicated().member(self.me()).is_some_and(is_due) && !self.is_settled()
     }
 
+    /// Waits until the cluster permanently rejects this node. Never returns on a standalone node.
+    pub(crate) async fn expelled(&self) -> mesh::Error {
+        match &self.mesh {
+            Some(mesh) => mesh.expelled().await,
+            None => std::future::pending().await,
+        }
+    }
+
     /// Whether a call can be forwarded to another node that carries calls.
     fn reaches_others(&self) -> bool {
         let (replicated, peers) = (self.replicated(), self.mesh.as_ref().map(mesh::Handle::peers).unwrap_or_default());

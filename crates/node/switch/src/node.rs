@@ -218,16 +218,9 @@ impl Node {
     /// Returns when the node cannot continue: with `None` if its supervision tree has failed and the process should be
     /// restarted, or with the error if the cluster has permanently rejected it.
     pub async fn failed(&mut self) -> Option<Error> {
-        let mesh = self.parts.cluster.mesh().cloned();
-        let expelled = async {
-            match mesh {
-                Some(mesh) => mesh.expelled().await,
-                None => std::future::pending().await,
-            }
-        };
         tokio::select! {
             _ = &mut self.ended => None,
-            error = expelled => Some(error.into()),
+            error = self.parts.cluster.expelled() => Some(error.into()),
         }
     }
 

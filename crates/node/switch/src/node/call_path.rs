@@ -108,7 +108,10 @@ fn transports(parts: &Arc<Parts>, inbox: Arc<Dispatcher>) -> Child {
             // Leave early requests unanswered, because a rejected phone only retries after a minute.
             let until = supervise::now().mono + cluster::SETTLE;
             while parts.cluster.is_entering() && supervise::now().mono < until {
-                tokio::time::sleep(Duration::from_millis(10)).await;
+                // A rejected node must finish starting to report why.
+                if tokio::time::timeout(Duration::from_millis(10), parts.cluster.expelled()).await.is_ok() {
+                    break;
+                }
             }
             parts.transports.discard_queued();
             parts.calls.takeover.invites.recall(&parts.calls, &inbox);
