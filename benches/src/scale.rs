@@ -37,7 +37,7 @@ pub(crate) struct Sizes {
     #[arg(long, default_values_t = [9, 30], value_parser = value_parser!(u8).range(4..))]
     nodes: Vec<u8>,
     /// The CPS of the measured node in each of these clusters.
-    #[arg(long, default_value_t = 100, value_parser = value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 50, value_parser = value_parser!(u64).range(1..))]
     node_cps: u64,
     /// The established calls with media bypass on one node. Repeatable.
     #[arg(long, default_values_t = [20_000], value_parser = value_parser!(u64).range(1..=200_000))]
@@ -52,7 +52,7 @@ pub(crate) struct Sizes {
     #[arg(long, default_value_t = 2, value_parser = value_parser!(u8).range(1..=85))]
     site_nodes: u8,
     /// The CPS at which the established calls and the site's calls are set up.
-    #[arg(long, default_value_t = 500, value_parser = value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 300, value_parser = value_parser!(u64).range(1..))]
     setup_cps: u64,
     /// The phones that register.
     #[arg(long, default_value_t = 100_000, value_parser = value_parser!(u64).range(1..))]
