@@ -158,6 +158,8 @@ impl Run<'_> {
             .tick_duration(TICK)
             .max_message_latency(Duration::from_millis(OUTSIDE_MS))
             .simulation_duration(Duration::from_secs(1_000_000))
+            // turmoil never frees the port of a refused connection, and a long partition refuses over 100 a second.
+            .ephemeral_ports(10_000..=u16::MAX)
             .tcp_capacity(100_000)
             .udp_capacity(100_000)
             .enable_random_order();
