@@ -98,7 +98,7 @@ pub(crate) enum Message {
     },
 }
 
-/// The INVITEs of the unanswered calls that a node has recently taken over.
+/// The INVITEs of the calls that a node has recently taken over unanswered, or received through another node.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct TakenInvites {
     pub(crate) hashes: Vec<u64>,
