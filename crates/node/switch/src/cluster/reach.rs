@@ -1,7 +1,7 @@
 //! Which SIP peers this node and the others can reach. The state is shared by dispatch, takeover and the uplink
 //! monitor.
 
-use ::call::{Call, CallId, Locals, TiedParty};
+use ::call::{Call, CallId, Locals};
 use ::trunk::reach::{Report, Reports};
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
@@ -90,8 +90,7 @@ impl Reach {
     /// Whether a drain would silence a call that has audio here, because a party could get its re-INVITE only through
     /// this node's SIP ports.
     pub(crate) fn must_keep(&self, call: &Call, locals: &Locals) -> bool {
-        self.has_only_media.load(Ordering::Relaxed)
-            && call.tied_parties(locals).iter().any(|party| party.flow.edge == 0 && !has_public_listener(party))
+        self.has_only_media.load(Ordering::Relaxed) && call.tied_parties(locals).iter().any(|it| it.flow.edge == 0)
     }
 
     /// If `node` has lost its uplink, the time since when it may have missed a BYE.
@@ -132,13 +131,6 @@ impl Reach {
     pub(crate) fn hosts(&self) -> Vec<NodeId> {
         self.reports.load().0.iter().filter(|(_, report)| report.has_guests).map(|(node, _)| *node).collect()
     }
-}
-
-/// Whether a party's Contact names a listening port at its source address. Behind NAT, a Contact has a private address
-/// or repeats the source port of the connection.
-fn has_public_listener(party: &TiedParty) -> bool {
-    let source = party.flow.remote;
-    party.direct.is_some_and(|direct| direct.remote.ip() == source.ip() && direct.remote.port() != source.port())
 }
 
 /// What an incoming SIP message proves about the uplink, this node's connectivity to its SIP peers.
