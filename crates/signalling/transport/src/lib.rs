@@ -20,6 +20,7 @@ mod socket;
 pub mod stall;
 mod stream;
 mod system;
+mod tcp;
 #[cfg(test)]
 mod tests;
 pub mod tls;

@@ -1,6 +1,7 @@
 //! Connection setup: TCP, then the TLS and WebSocket handshakes where needed.
 
 use crate::notices::Trouble;
+use crate::tcp::Tcp;
 use crate::tls::{Names, Tls, fault};
 use crate::web::{self, Carrier};
 use crate::{Inbox, Transports, socket};
@@ -84,12 +85,10 @@ impl Writer {
 
 impl Open {
     fn plain(stream: TcpStream) -> Self {
-        let (reader, writer) = stream.into_split();
-        let (reader, writer) = (Reader::Stream(Box::new(reader)), Writer::Stream(Box::new(writer)));
-        Self { reader, writer, names: Names::default() }
+        Self::stream(Tcp::new(stream), Names::default())
     }
 
-    fn encrypted(stream: Box<dyn Carrier>, names: Names) -> Self {
+    fn stream(stream: impl Carrier + 'static, names: Names) -> Self {
         let (reader, writer) = tokio::io::split(stream);
         Self { reader: Reader::Stream(Box::new(reader)), writer: Writer::Stream(Box::new(writer)), names }
     }
@@ -123,14 +122,14 @@ impl Transports {
     /// the expected protocol.
     async fn accept(&self, stream: TcpStream, flow: Flow) -> io::Result<Option<Open>> {
         let (stream, names): (Box<dyn Carrier>, Names) = match self.tls.as_ref().filter(|_| is_secure(flow.transport)) {
-            None => (Box::new(stream), Names::default()),
+            None => (Box::new(Tcp::new(stream)), Names::default()),
             Some(certificates) => match self.decrypt(&certificates.now(), stream, flow).await? {
                 Some(decrypted) => decrypted,
                 None => return Ok(None),
             },
         };
         if !is_web(flow.transport) {
-            return Ok(Some(Open::encrypted(stream, names)));
+            return Ok(Some(Open::stream(stream, names)));
         }
         match web::accept(stream).await {
             Ok(Some((reader, writer))) => {
@@ -155,7 +154,7 @@ impl Transports {
             refuse(stream).await?;
             return Ok(None);
         }
-        let accepted = tls.accept(stream, &flow, &self.signing).await?;
+        let accepted = tls.accept(Tcp::new(stream), &flow, &self.signing).await?;
         let names = tls.names(accepted.get_ref().1.peer_certificates()).unwrap_or_else(|why| {
             self.notices.report(flow.remote.ip(), Trouble::Stranger, &fault::explain(fault::classify(&why), &why));
             Names::default()
@@ -175,9 +174,9 @@ impl Transports {
         else {
             return Ok(None);
         };
-        let opened = tls.connect(stream, &names).await?;
+        let opened = tls.connect(Tcp::new(stream), &names).await?;
         let names = tls.names(opened.get_ref().1.peer_certificates()).unwrap_or_default();
-        Ok(Some(Open::encrypted(Box::new(opened), names)))
+        Ok(Some(Open::stream(opened, names)))
     }
 
     /// Returns, logs and publishes the cause if TLS broke a connection. With TLS 1.3 a peer rejects our certificate

@@ -17,11 +17,8 @@ const BUFFER: usize = 4 << 20;
 const LEAST_MTU: libc::c_int = 1_280;
 /// The listen backlog, which the kernel caps at `somaxconn`.
 const BACKLOG: i32 = 4_096;
-/// TCP user timeout: the connection fails if data stays unacknowledged this long. By default Linux retransmits for 15
-/// minutes.
-const UNACKNOWLEDGED: Duration = Duration::from_secs(10);
-/// TCP keepalive idle time and probe interval. They keep firewall state alive, and detect its loss before a call is
-/// affected.
+/// TCP keepalive idle time and probe interval. They keep firewall state alive, and detect its loss within the timeout of
+/// [`crate::tcp`].
 const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(5));
 
 /// Creates a UDP socket. `shared` lets several sockets bind the same address.
@@ -98,7 +95,6 @@ pub(super) fn stream(socket: &impl AsFd, remote: SocketAddr, dscp: u8) {
     let _ = socket.set_tcp_nodelay(true);
     // For outgoing connections; see `listener`.
     let _ = socket.set_recv_buffer_size(BUFFER);
-    let _ = socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED));
     let _ = socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(idle).with_interval(interval));
     mark(&socket, remote, dscp);
 }
@@ -142,7 +138,6 @@ mod tests {
         let client = std::net::TcpStream::connect(listener.local_addr().expect("bound")).expect("connects");
         stream(&client, at("127.0.0.1:1"), SIP_DSCP);
         let client = SockRef::from(&client);
-        assert_eq!(client.tcp_user_timeout().expect("known"), Some(UNACKNOWLEDGED));
         assert!(client.keepalive().expect("known") && client.tcp_nodelay().expect("known"));
         assert_eq!(
             (client.tcp_keepalive_time().expect("known"), client.tos_v4().expect("known") >> 2),

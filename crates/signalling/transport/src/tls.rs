@@ -8,6 +8,7 @@ mod trust;
 mod verifiers;
 
 use crate::Error;
+use crate::tcp::Tcp;
 use arc_swap::ArcSwap;
 use net::certificates::{Named, Unfit, pair};
 use rustls::crypto::ring;
@@ -22,7 +23,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector, client, server};
 use trust::Trust;
@@ -151,10 +151,10 @@ impl Tls {
     /// how many run at once: otherwise thousands of reconnecting phones would starve calls.
     pub(crate) async fn accept(
         &self,
-        stream: TcpStream,
+        stream: Tcp,
         flow: &Flow,
         signing: &Semaphore,
-    ) -> io::Result<server::TlsStream<TcpStream>> {
+    ) -> io::Result<server::TlsStream<Tcp>> {
         let config = if self.files.requests_certificate(flow) { &self.mutual } else { &self.server_only };
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         let permit = signing.acquire().await.map_err(io::Error::other)?;
@@ -165,11 +165,7 @@ impl Tls {
     }
 
     /// The client side of a handshake. The peer must prove one of `names`; the first is sent as SNI (RFC 6066 §3).
-    pub(crate) async fn connect(
-        &self,
-        stream: TcpStream,
-        names: &[Box<str>],
-    ) -> io::Result<client::TlsStream<TcpStream>> {
+    pub(crate) async fn connect(&self, stream: Tcp, names: &[Box<str>]) -> io::Result<client::TlsStream<Tcp>> {
         let names: Vec<ServerName<'static>> =
             names.iter().filter_map(|name| ServerName::try_from(String::from(&**name)).ok()).collect();
         let Some(first) = names.first().cloned() else {
