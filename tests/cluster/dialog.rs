@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use sip_agent::{Connection, State};
+use tests::agent::{endpoint, silent_sdp};
 use tests::cluster::{ALPHA, CARRIER_PORT, PBX};
 use tests::datagram::{Datagrams, request};
 use tests::process::{report, wait_until};
@@ -132,6 +134,31 @@ fn a_forwarded_invite_starts_anew_unless_its_call_was_taken_over() {
     invite("stored");
     complete("last");
     assert!(passed(&cluster) <= before + 1.0, "a call that was taken over started again\n{}", cluster.logs());
+}
+
+#[test]
+fn a_forwarded_invite_from_a_connection_is_repeated_if_its_node_fails() {
+    let lab = Lab::shared();
+    let mut cluster = Cluster::serving(&lab);
+    let (mut pbx, _carrier) = (endpoint(&lab, PBX, 5060, "pbx"), Agent::bind(&lab, ALPHA, CARRIER_PORT));
+    let (status, output) = cluster.member("fra-1").cli(&["cluster", "drain", "fra-1"]);
+    assert_eq!(status, Some(0), "{output}");
+    let connection = Connection::tcp(lab.host(PBX), cluster.member("fra-1").sip().parse().expect("an address"));
+    let (flow, sdp) = (pbx.sockets.add(connection.expect("it connects")), silent_sdp(&pbx));
+    let passed = |cluster: &Cluster<'_>| cluster.member("fra-1").metric("tandem_calls_passed_total", "");
+    // The two nodes get new calls in turn.
+    let dial = |pbx: &mut sip_agent::Endpoint| [(); 2].map(|()| pbx.call("+442071230000", "4420123456", flow, &sdp));
+
+    let answered = dial(&mut pbx);
+    let are_up = || pbx.poll(&mut ()).is_ok() && answered.iter().all(|call| pbx[*call].state == State::Confirmed);
+    wait_until("the first calls are answered", WAIT, are_up);
+    cluster.pause("lon-1");
+    let waiting = dial(&mut pbx);
+    wait_until("they are forwarded", WAIT, || passed(&cluster) >= 4.0);
+    cluster.kill("lon-1");
+    let are_final = || pbx.poll(&mut ()).is_ok() && waiting.iter().all(|call| pbx[*call].state != State::Early);
+    wait_until("both have a final response", WAIT, are_final);
+    assert!(passed(&cluster) <= 5.0, "a call that had a response started again\n{}", cluster.logs());
 }
 
 /// Waits until so many calls have a standby.

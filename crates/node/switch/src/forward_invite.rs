@@ -3,17 +3,21 @@
 //!
 //! The call gets its ID only on the node that takes it. Retransmissions of the INVITE and its CANCEL are therefore
 //! routed by the INVITE's key, for as long as a call may ring.
+//!
+//! If that node fails before it responds, a retransmission starts the call again. A caller on a connection sends none
+//! (RFC 3261 §17.1.1.2), so its INVITE is kept here until the first response.
 
 use crate::calls::Calls;
 use crate::calls::directory::InviteKey;
 use crate::cluster::Cluster;
 use crate::replication::wire::NodeIncarnation;
+use bytes::Bytes;
 use parking_lot::Mutex;
 use placement::NodeId;
 use primitives::clock::Instant;
 use rustc_hash::{FxHashMap, FxHashSet};
-use sip::Flow;
 use sip::peek::Peek;
+use sip::{Builder, Flow, Message, Name};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -24,6 +28,10 @@ const PROTOCOL: u32 = 4;
 const MOST: usize = 200_000;
 /// How long a forwarded call is remembered; no call rings longer.
 const REMEMBERED: Duration = Duration::from_secs(300);
+/// The most INVITEs from connections that wait for their first response.
+const UNANSWERED: usize = 4_096;
+/// How long a caller waits for that response: timer B (RFC 3261 §17.1.1.2).
+const TIMEOUT: Duration = Duration::from_secs(32);
 /// The interval for removing expired entries from the table of forwarded calls.
 const SWEEP: Duration = Duration::from_secs(10);
 /// The longest wait for the takeover of a failed node's calls. Callers retransmit for 32 s (RFC 3261 §17.1.1.2).
@@ -42,6 +50,8 @@ pub(crate) struct InviteForwarder {
 #[derive(Default)]
 struct ForwardedInvites {
     of: FxHashMap<InviteKey, ForwardedInvite>,
+    /// Those that came over a connection of this node and have had no response.
+    unanswered: FxHashMap<InviteKey, (Bytes, Flow)>,
     /// The failed nodes about whose INVITEs the others are being asked.
     recalling: FxHashSet<NodeIncarnation>,
     /// When expired entries were last removed.
@@ -90,20 +100,60 @@ impl InviteForwarder {
         {
             let mut ways = self.ways.lock();
             ways.sweep(now);
-            if ways.of.len() >= MOST {
+            let is_kept = flow.edge == 0 && flow.transport.is_reliable();
+            if ways.of.len() >= MOST || is_kept && ways.unanswered.len() >= UNANSWERED {
                 metrics::counter!("tandem_queue_full_total", "queue" => "calls_elsewhere").increment(1);
                 return false;
             }
             ways.of.insert(key, ForwardedInvite { taker, since: now, is_recalled: false });
+            if is_kept {
+                ways.unanswered.insert(key, (Bytes::copy_from_slice(bytes), flow));
+            }
             self.len.store(ways.of.len(), Ordering::Relaxed);
         }
         let is_passed = cluster.carry(node, bytes, flow, tried);
         if is_passed {
             metrics::counter!("tandem_calls_passed_total").increment(1);
         } else {
-            self.ways.lock().of.remove(&key);
+            let mut ways = self.ways.lock();
+            ways.of.remove(&key);
+            ways.unanswered.remove(&key);
         }
         is_passed
+    }
+
+    /// Notes a message that another node sends through a socket of this one.
+    pub(crate) fn note_sent(&self, here: &Calls, bytes: &[u8], flow: Flow) {
+        if flow.transport.is_reliable()
+            && self.len.load(Ordering::Relaxed) > 0
+            && let Some(response) = Peek::of(bytes).filter(|peek| peek.code.is_some())
+        {
+            self.ways.lock().unanswered.remove(&here.directory.key(&response));
+        }
+    }
+
+    /// Starts the calls again whose INVITEs came over a connection, and whose node failed without a response. Call it
+    /// periodically.
+    pub(crate) fn recover(&self, here: &Arc<Calls>, now: Instant) {
+        let (replicated, mut lost) = (here.cluster.replicated(), Vec::new());
+        {
+            let ForwardedInvites { of, unanswered, recalling, .. } = &mut *self.ways.lock();
+            unanswered.retain(|key, invite| {
+                let Some(way) = of.get(key).filter(|way| now.since(way.since) < TIMEOUT) else { return false };
+                if way.is_recalled {
+                    lost.push((*key, invite.clone()));
+                } else if way.taker.is_over(&replicated) && recalling.insert(way.taker) {
+                    supervise::spawn(recall(Arc::clone(here), way.taker));
+                }
+                !way.is_recalled
+            });
+        }
+        for (key, (bytes, flow)) in lost {
+            let is_taken = Peek::of(&bytes).is_some_and(|peek| here.takeover.invites.is_taken(&peek));
+            if !is_taken && !self.pass(&here.cluster, key, &bytes, flow, &[]) {
+                reject(here, bytes, flow);
+            }
+        }
     }
 
     /// Forwards a CANCEL to the node that the INVITE with this `key` was forwarded to.
@@ -143,6 +193,15 @@ impl InviteForwarder {
         ways.sweep(supervise::now().mono);
         self.len.store(ways.of.len(), Ordering::Relaxed);
         ways.of.get(&key).copied()
+    }
+}
+
+/// Responds 503, so that the caller fails over to its next address (RFC 3261 §21.5.4).
+fn reject(here: &Calls, invite: Bytes, flow: Flow) {
+    if let Ok(request) = Message::parse(invite) {
+        let (request, tag) = (request.from_source(flow.remote), format!("s{:x}", crate::random::seed()));
+        let response = Builder::response(&request, 503, None, &tag).header(Name::RetryAfter, 5).finish();
+        here.effects.outlet.send_back(response, &request, &flow);
     }
 }
 

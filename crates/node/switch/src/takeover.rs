@@ -256,6 +256,7 @@ impl Takeover {
             }
             self.reclaim.follow(here, now);
             self.drain.follow(here);
+            here.elsewhere.recover(here, now);
         }
         self.invites.expire(now);
         // A standalone node also abandons calls.

@@ -106,6 +106,7 @@ impl Inside {
         let outlet = &self.calls.effects.outlet;
         outlet.messages.count_sent(&carried.bytes);
         let flow = Flow { edge: 0, ..carried.flow };
+        self.calls.elsewhere.note_sent(&self.calls, &carried.bytes, flow);
         // The other node's transaction detects a failure by timing out.
         let _ = outlet.send_here(carried.bytes, &flow, None);
         true

@@ -81,6 +81,11 @@ impl Invites {
         forwarded.drain(..expired);
     }
 
+    /// Whether a node is known to have taken over the call of an INVITE.
+    pub(crate) fn is_taken(&self, peek: &Peek<'_>) -> bool {
+        self.state.lock().taken.contains_key(&hash(peek))
+    }
+
     /// Whether an INVITE that matches no local call has been dropped or held back.
     pub(crate) fn absorbs(&self, peek: &Peek<'_>, bytes: &[u8], flow: Flow) -> bool {
         if !self.is_active.load(Ordering::Acquire) || flow.transport.is_reliable() {
