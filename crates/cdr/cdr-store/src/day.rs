@@ -110,7 +110,8 @@ impl<'d> Day<'d> {
 
     /// At least those rows of a block that have the needed values.
     pub(crate) fn block_with(&self, number: u32, needed: &[Needed<'_>]) -> Result<Vec<(u16, Cdr)>> {
-        block::decode(&self.get(&key(b'b', number))?.ok_or_else(damaged)?, needed)
+        // Decoding costs far more than reading, and the operating system caches the file anyway.
+        block::decode(&self.snapshot.get_uncached(&key(b'b', number))?.ok_or_else(damaged)?, needed)
     }
 
     /// The batches of the tail that have rows from number `from` on. A batch's key is the number after its last row.

@@ -110,9 +110,13 @@ impl Engine {
         Ok(())
     }
 
+    /// Reads past the cache: nearly all keys are hashed IDs, whose blocks are not read again. RocksDB caches a file's
+    /// filter when it writes the file.
     pub(crate) fn get(&self, day: u64, key: &[u8]) -> Result<Option<Vec<u8>>> {
         match self {
-            Self::Disk(db, _) => family(db, day).map_or(Ok(None), |family| db.get_cf(&family, key).map_err(failed)),
+            Self::Disk(db, _) => {
+                family(db, day).map_or(Ok(None), |family| db.get_cf_opt(&family, key, &uncached()).map_err(failed))
+            }
             Self::Memory(_) => self.snapshot(day).map_or(Ok(None), |snapshot| snapshot.get(key)),
         }
     }
@@ -189,13 +193,20 @@ impl Snapshot<'_> {
         }
     }
 
+    /// Like [`Self::get`], but leaves the cache to the filters and indexes that every write needs.
+    pub(crate) fn get_uncached(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        match self {
+            Self::Disk(snapshot, family) => snapshot.get_cf_opt(family, key, uncached()).map_err(failed),
+            Self::Memory(_) => self.get(key),
+        }
+    }
+
     /// Applies `read` to each key in a range and its value, in order.
     pub(crate) fn scan<T>(&self, keys: Range<Vec<u8>>, read: impl Fn(&[u8], &[u8]) -> Result<T>) -> Result<Vec<T>> {
         match self {
             Self::Disk(snapshot, family) => {
-                let mut options = ReadOptions::default();
                 // Only the tail is scanned. Its blocks would stay in the cache long after it is sealed.
-                options.fill_cache(false);
+                let mut options = uncached();
                 options.set_iterate_lower_bound(keys.start);
                 options.set_iterate_upper_bound(keys.end);
                 let entries = snapshot.iterator_cf_opt(family, options, IteratorMode::Start);
@@ -204,6 +215,12 @@ impl Snapshot<'_> {
             Self::Memory(entries) => entries.range(keys).map(|(key, value)| read(key, value)).collect(),
         }
     }
+}
+
+fn uncached() -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.fill_cache(false);
+    options
 }
 
 fn family(db: &Db, day: u64) -> Option<Family<'_>> {

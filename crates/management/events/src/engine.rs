@@ -114,6 +114,8 @@ fn open_db(folder: &std::path::Path) -> Result<DB, Error> {
     let (mut options, mut table) = (store_memory::Store::Events.options(), store_memory::table_options());
     // Nearly every ID that is looked up is new.
     table.set_bloom_filter(10.0, false);
+    // Events are read in order, and larger blocks keep the index of each open file small.
+    table.set_block_size(16 << 10);
     options.set_block_based_table_factory(&table);
     // Every flush spans all keys, so each compaction rewrites the whole first level. It must be small.
     options.set_max_bytes_for_level_base(4 << 20);
