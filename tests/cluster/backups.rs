@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 use std::fs;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use tests::audio::G711::Pcma;
@@ -154,6 +155,32 @@ fn complete_backup_restores_calls_recordings_and_credentials_to_an_empty_node() 
     done(fresh.cli(&["logins", "delete", "anna"]));
     done(fresh.cli(&["backup", "restore", made["id"].as_str().expect("an ID")]));
     assert!(state(&fresh).0 == before.0 && !done(fresh.cli(&["logins"])).contains("anna"));
+}
+
+#[test]
+fn damaged_backup_is_reported_until_a_new_one_is_whole() {
+    let lab = Lab::shared();
+    let config = format!("[backup]\ndirectory = '{}'", lab.path("backups").display());
+    let node = Node::start_with(&lab, &tables(&lab, "", &[(10, ""), (20, "")]), &config);
+    let (caller, _callee) = (party(&lab, 10, Pcma), party(&lab, 20, Pcma));
+    assert_eq!(caller.call(&node.sip(), &number_of(20)), 200, "{}", node.log());
+    assert_eq!(caller.hang_up(), 200);
+    wait_until("a backup has the CDR", WAIT, || node.json(&["backup", "now"])["backup"]["cdrs"] == 1);
+    let is_reported = || node.cli(&["doctor"]).1.contains("or damaged");
+    assert!(!is_reported());
+    // The objects are in SERIES/FOLDER, and the manifests one level higher.
+    let children = |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
+    let objects: Vec<_> = children(lab.path("backups")).flat_map(children).flat_map(children).collect();
+    objects.iter().for_each(|object| fs::write(object, "damaged").expect("it is writable"));
+
+    for command in ["verify", "now"] {
+        let (status, output) = node.cli(&["backup", command]);
+        assert!(status != Some(0) && output.contains("is damaged"), "{command}: {output}");
+        assert!(is_reported(), "{command}");
+    }
+    objects.iter().for_each(|object| fs::remove_file(object).expect("it is there"));
+    done(node.cli(&["backup", "now"]));
+    assert!(!is_reported());
 }
 
 #[test]

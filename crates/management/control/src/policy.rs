@@ -224,7 +224,7 @@ impl Policy {
                 Some(Some(true)) => {
                     warn(
                         "backup",
-                        format!("the backup of {name} is overdue"),
+                        format!("the backup of {name} is overdue, incomplete or damaged"),
                         "run `tandem backup now` there to see why",
                     );
                 }

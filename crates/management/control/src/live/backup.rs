@@ -44,6 +44,8 @@ pub(super) struct Worker {
     /// When this node's last backup was made; `None` until the destination has been read.
     last_made: Option<Wall>,
     last_attempt: Option<Instant>,
+    /// That backup has failed its verification, and the next may reuse the damaged objects.
+    is_damaged: bool,
 }
 
 /// Fails with the invalid key of `[backup]`, and what is wrong with it.
@@ -62,6 +64,7 @@ pub(super) fn service(
         keep: config.keep as usize,
         last_made: None,
         last_attempt: None,
+        is_damaged: false,
     };
     worker.expect_backup_after(supervise::now().wall);
     Ok(Service::repeating("backup", move || {
@@ -104,7 +107,8 @@ impl Worker {
     fn note(&mut self, manifest: &Manifest) {
         self.last_made = Some(manifest.made);
         metrics::gauge!("tandem_backup_timestamp_seconds").set((manifest.made.0 / 1000) as f64);
-        self.expect_backup_after(if manifest.unread_recordings == 0 { manifest.made } else { Wall(0) });
+        let is_whole = manifest.unread_recordings == 0 && !self.is_damaged;
+        self.expect_backup_after(if is_whole { manifest.made } else { Wall(0) });
     }
 
     fn schedule(&mut self) {
@@ -152,6 +156,9 @@ impl Worker {
         }
         let manifest = created?;
         self.note(&manifest);
+        if self.is_damaged {
+            self.verify(Some(&manifest.id()))?;
+        }
         let lost: u64 = manifest.days.iter().map(|day| day.lost_cdrs).sum();
         if lost > 0 {
             self.jobs.warn(format!(
@@ -178,10 +185,20 @@ impl Worker {
         Ok(())
     }
 
-    fn verify(&self, id: Option<&str>) -> io::Result<Manifest> {
-        let backup = Backup::open(&self.jobs.destination, id)?;
+    fn verify(&mut self, id: Option<&str>) -> io::Result<Manifest> {
+        let jobs = Arc::clone(&self.jobs);
+        let backup = Backup::open(&jobs.destination, id)?;
+        let verified = self.read_all(&backup);
+        let manifest = backup.manifest;
+        if Manifest::ids(&jobs.destination, Some(&self.series()))?.pop() == Some(manifest.id()) {
+            self.is_damaged = verified.is_err();
+            self.note(&manifest);
+        }
+        verified.map(|()| manifest)
+    }
+
+    fn read_all(&self, backup: &Backup<'_>) -> io::Result<()> {
         self.control.parts.tables.read_access(&backup.access()?).map_err(io::Error::other)?;
-        backup.verify(|day| self.jobs.progress(format!("verifying the calls of {}", day.date())))?;
-        Ok(backup.manifest)
+        backup.verify(|day| self.jobs.progress(format!("verifying the calls of {}", day.date())))
     }
 }
