@@ -284,14 +284,14 @@ fn roll(cluster: &mut Cluster<'_>, executable: Option<&Path>) -> u64 {
     let mut moved = 0;
     for name in names {
         moved += calls(cluster, &name);
-        let other = cluster.other_than(&name).node().url();
-        let instead = [("https://198.51.100.11:8060", other.as_str()), ("ams-1", name.as_str())];
+        let other = cluster.other_than(&name).name().to_owned();
         for command in &commands {
             // Behind the drain, as the page has it.
             if command.contains("--check") {
                 cluster.install(&name, executable);
             }
-            let output = cluster.type_at(&name, command, &instead);
+            let host = if command.starts_with("tandem cluster drain") { &other } else { &name };
+            let output = cluster.type_at(host, command, &[("ams-1", &name)]);
             report(&format!("{name}: {command}: {}", output.lines().last().unwrap_or_default()));
         }
         cluster.wait_formed();

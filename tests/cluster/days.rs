@@ -113,8 +113,7 @@ fn find(cluster: &mut Cluster<'_>, phone: &Agent) {
 fn drain(cluster: &mut Cluster<'_>) {
     let commands = Page::read("operate/drain.md").commands("");
     let [drain, undrain] = &commands[..] else { panic!("{commands:?}") };
-    let asked = cluster.member(FIRST).node().url();
-    let output = cluster.type_at(OTHERS[1], drain, &[("https://198.51.100.11:8060", &asked)]);
+    let output = cluster.type_at(FIRST, drain, &[]);
     assert!(output.contains("it can be stopped"), "{output}");
     let carried = || cluster.member(OTHERS[1]).metric("tandem_calls_active", "");
     wait_until("it carries no call", WAIT, || carried() == 0.0);

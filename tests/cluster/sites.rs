@@ -121,10 +121,9 @@ fn add(lab: &Lab, cluster: &mut Cluster<'_>, [sites, installing]: [&Page; 2], na
 /// Removes a node as the manual describes, through a remaining node.
 #[track_caller]
 fn remove(cluster: &mut Cluster<'_>, sites: &Page, name: &str, stays: &str) {
-    let stays = cluster.member(stays).node().url();
     for command in sites.commands("Remove a site") {
-        let instead = [("https://198.51.100.11:8060", &*stays), ("ams-1", name)];
-        let output = cluster.type_at(name, &command, &instead);
+        let host = if command.starts_with("tandem ") { stays } else { name };
+        let output = cluster.type_at(host, &command, &[("ams-1", name)]);
         report(&format!("{command}: {}", output.lines().last().unwrap_or_default()));
     }
 }

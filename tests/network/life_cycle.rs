@@ -198,8 +198,7 @@ fn data_outlives_two_replacements_of_every_machine_and_a_restore() {
     let removal = Page::read("operate/sites.md").commands("Remove a site");
     for number in 3..9 {
         join(&lab, &network, &mut cluster, number);
-        let [drain, remove] =
-            [0, 2].map(|at| removal[at].split(" --node").next().unwrap().replace("ams-1", &cluster[0].name));
+        let [drain, remove] = [0, 2].map(|at| removal[at].replace("ams-1", &cluster[0].name));
         under_traffic(&lab, &partners, &cluster, || drop(cluster[3].run(&drain)));
         compare(&cluster[3], calls + CALLS);
         let mut old = cluster.pop_front().unwrap();
