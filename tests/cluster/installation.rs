@@ -134,7 +134,10 @@ fn refused_join_writes_nothing() {
     let secret = text(&first.json("tandem tokens create viewer --role viewer")["token"]).to_owned();
     second.assert_refused(&join(&enrolment::JoinToken { secret, ..token.clone() }.encode(), "lon-1"), "is unknown");
     let ca = enrolment::Authority::generate().expect("a CA").certificate;
-    second.assert_refused(&join(&enrolment::JoinToken { ca, ..token }.encode(), "lon-1"), "not the node that issued");
+    second.assert_refused(
+        &join(&enrolment::JoinToken { ca, ..token }.encode(), "lon-1"),
+        "mistyped or from another node",
+    );
     assert!(!second.etc.exists() && !second.data.exists());
 
     fs::create_dir(&second.etc).expect("writable");

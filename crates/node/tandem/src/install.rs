@@ -99,7 +99,7 @@ fn enrol(host: &Host, token: &JoinToken) -> anyhow::Result<Enrolment> {
     };
     let mut response = agent.post(format!("{base}/api/v1/cluster/enrol")).send_json(&request).map_err(|error| {
         let hint = match error.to_string().contains("certificate") {
-            true => "it is not the node that issued the token, or this host's clock is wrong",
+            true => "the token is mistyped or from another node, or this host's clock is wrong",
             false => "check that it runs and that its firewall admits this host",
         };
         anyhow!("cannot join through {} at {}: {error}; {hint}", token.node, token.address)
