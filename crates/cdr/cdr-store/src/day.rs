@@ -114,17 +114,19 @@ impl<'d> Day<'d> {
         block::decode(&self.snapshot.get_uncached(&key(b'b', number))?.ok_or_else(damaged)?, needed)
     }
 
-    /// The batches of the tail that have rows from number `from` on. A batch's key is the number after its last row.
-    pub(crate) fn tail_batches(&self, from: u64) -> Result<Vec<(Vec<u8>, Vec<Cdr>)>> {
+    /// Visits the batches of the tail that have rows from number `from` on, with their keys. A batch's key is the number
+    /// after its last row.
+    pub(crate) fn tail_batches(&self, from: u64, mut visit: impl FnMut(&[u8], Vec<Cdr>) -> Result<()>) -> Result<()> {
         if from.max(self.state.sealed) >= self.state.rows {
-            return Ok(Vec::new());
+            return Ok(());
         }
         let keys = key(b't', from.max(self.state.sealed) + 1)..key(b't', self.state.rows + 1);
-        self.snapshot.scan(keys, |key, value| Ok((key.to_vec(), block::unpack(value)?)))
+        self.snapshot.scan(keys, |key, value| visit(key, block::unpack(value)?))
     }
 
-    pub(crate) fn tail(&self) -> Result<Vec<Cdr>> {
-        Ok(self.tail_batches(0)?.into_iter().flat_map(|(_, rows)| rows).collect())
+    /// Visits the rows of the tail one at a time, because together they take megabytes and every query reads them.
+    pub(crate) fn tail(&self, mut visit: impl FnMut(Cdr) -> Result<()>) -> Result<()> {
+        self.tail_batches(0, |_, rows| rows.into_iter().try_for_each(&mut visit))
     }
 
     /// The segments and their blocks that may have rows with all of the terms.
@@ -154,7 +156,12 @@ impl<'d> Day<'d> {
     /// The rows from number `from` to the end of their segment or of the tail, and the number after them.
     pub(crate) fn rows_from(&self, from: u64) -> Result<(Vec<Cdr>, u64)> {
         if from >= self.state.sealed {
-            return Ok((self.tail_batches(from)?.into_iter().flat_map(|(_, rows)| rows).collect(), self.state.rows));
+            let mut tail = Vec::new();
+            self.tail_batches(from, |_, rows| {
+                tail.extend(rows);
+                Ok(())
+            })?;
+            return Ok((tail, self.state.rows));
         }
         let (mut low, mut high) = (0, self.state.segments);
         while high - low > 1 {

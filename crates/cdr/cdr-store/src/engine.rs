@@ -201,18 +201,18 @@ impl Snapshot<'_> {
         }
     }
 
-    /// Applies `read` to each key in a range and its value, in order.
-    pub(crate) fn scan<T>(&self, keys: Range<Vec<u8>>, read: impl Fn(&[u8], &[u8]) -> Result<T>) -> Result<Vec<T>> {
+    /// Calls `visit` with each key in a range and its value, in order.
+    pub(crate) fn scan(&self, keys: Range<Vec<u8>>, mut visit: impl FnMut(&[u8], &[u8]) -> Result<()>) -> Result<()> {
         match self {
             Self::Disk(snapshot, family) => {
                 // Only the tail is scanned. Its blocks would stay in the cache long after it is sealed.
                 let mut options = uncached();
                 options.set_iterate_lower_bound(keys.start);
                 options.set_iterate_upper_bound(keys.end);
-                let entries = snapshot.iterator_cf_opt(family, options, IteratorMode::Start);
-                entries.map(|entry| entry.map_err(failed).and_then(|(key, value)| read(&key, &value))).collect()
+                let mut entries = snapshot.iterator_cf_opt(family, options, IteratorMode::Start);
+                entries.try_for_each(|entry| entry.map_err(failed).and_then(|(key, value)| visit(&key, &value)))
             }
-            Self::Memory(entries) => entries.range(keys).map(|(key, value)| read(key, value)).collect(),
+            Self::Memory(entries) => entries.range(keys).try_for_each(|(key, value)| visit(key, value)),
         }
     }
 }

@@ -71,7 +71,7 @@ fn is_whole(span: &Range<Wall>, query: &TotalsQuery, grouper: &Grouper<'_>) -> b
 
 /// Adds one day to the totals of a query.
 pub(crate) fn sum(day: &Day<'_>, query: &TotalsQuery, grouper: &mut Grouper<'_>, deadline: Instant) -> Result<()> {
-    day.tail()?.iter().try_for_each(|row| add_row(grouper, row))?;
+    day.tail(|row| add_row(grouper, &row))?;
     let (cube, is_whole_day) = (cube::find(&CUBES, query), is_whole(&day.span, query, grouper));
     let mut try_rollup = |slot: u64, span: Range<Wall>| -> Result<bool> {
         let Some(cube) = cube.filter(|_| is_whole(&span, query, grouper)) else { return Ok(false) };

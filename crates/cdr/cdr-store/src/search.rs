@@ -42,7 +42,10 @@ impl<'s> Finder<'s> {
 
     /// Searches the next day. Returns whether further days must be searched.
     pub(crate) fn search(&mut self, day: &Day<'_>) -> Result<bool> {
-        day.tail()?.into_iter().for_each(|row| self.offer(row));
+        day.tail(|row| {
+            self.offer(row);
+            Ok(())
+        })?;
         let (times, mut segments) = (self.times(), day.candidates(&self.terms)?);
         segments.retain(|(segment, _)| segment.earliest <= *times.end() && *times.start() <= segment.latest);
         segments.sort_by_key(|(segment, _)| self.start(segment));

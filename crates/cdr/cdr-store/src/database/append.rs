@@ -76,10 +76,11 @@ impl Database {
         let _bulk = store_memory::bulk::enter();
         let Some(day) = self.day(number)?.filter(|day| day.state.rows > day.state.sealed) else { return Ok(()) };
         let (mut state, mut batch, mut tail) = (day.state, Batch::default(), Vec::new());
-        for (key, rows) in day.tail_batches(0)? {
-            batch.push(Change::Delete(key));
+        day.tail_batches(0, |key, rows| {
+            batch.push(Change::Delete(key.to_vec()));
             tail.extend(rows);
-        }
+            Ok(())
+        })?;
         let times: Vec<_> = tail.iter().map(Cdr::ended).collect();
         let (earliest, latest) = times.iter().min().zip(times.iter().max()).ok_or_else(damaged)?;
         let mut rows: Vec<(u16, Cdr)> = (0..).zip(tail).collect();

@@ -134,7 +134,12 @@ impl Database {
                 }
             }
         }
-        Ok(day.tail()?.iter().any(|row| erasures.apply(row).is_some()))
+        let mut is_found = false;
+        day.tail(|row| {
+            is_found |= erasures.apply(&row).is_some();
+            Ok(())
+        })?;
+        Ok(is_found)
     }
 
     /// Changes a day's rows and builds a new index, so that the old values leave no trace. It takes the write lock for
