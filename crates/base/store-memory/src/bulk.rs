@@ -20,7 +20,7 @@ pub fn set(is_bulk: bool) {
     IS_BULK.set(is_bulk);
 }
 
-/// Marks this thread's work until the result is dropped.
+/// Marks this thread's work until the result is dropped, which also returns the freed memory to the kernel.
 #[must_use]
 pub fn enter() -> Scope {
     Scope { was_bulk: IS_BULK.replace(true), _on_one_thread: PhantomData }
@@ -36,5 +36,16 @@ pub struct Scope {
 impl Drop for Scope {
     fn drop(&mut self) {
         set(self.was_bulk);
+        return_free_pages();
+    }
+}
+
+/// By itself glibc shrinks only the top of an arena, so one long-lived block keeps all pages below it resident.
+#[allow(unsafe_code, reason = "the standard library has no interface to glibc's allocator")]
+fn return_free_pages() {
+    // SAFETY: `malloc_trim` locks each arena, and releases only pages that no block uses.
+    #[cfg(target_env = "gnu")]
+    unsafe {
+        libc::malloc_trim(0);
     }
 }

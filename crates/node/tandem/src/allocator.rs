@@ -31,6 +31,10 @@ const ALIGNED: usize = 16;
 /// Blocks of at least this size use the system allocator.
 const LARGE: usize = 32 << 10;
 
+/// glibc maps blocks of at least this size separately, and unmaps them when they are freed. This is its initial value.
+#[cfg(target_env = "gnu")]
+const MAPPED: c_int = 128 << 10;
+
 /// The index of `mi_option_allow_thp` in `mimalloc.h`; the crate names only older options.
 const HUGE_PAGES: c_int = 43;
 /// The value of mimalloc's huge page option that enables huge pages and returns memory only in whole huge pages.
@@ -43,10 +47,17 @@ unsafe extern "C" {
 
 /// Makes mimalloc return memory only in whole huge pages. `MIMALLOC_ALLOW_THP` overrides this.
 ///
-/// Also limits glibc to one arena per core instead of eight, because each arena keeps the most it has ever held.
+/// Also limits glibc to one arena per core instead of eight, because each arena keeps the most it has ever held, and
+/// keeps large blocks out of them. By default, freeing one large block admits all smaller ones to the arenas, which
+/// RocksDB's write buffers then fragment.
 pub(crate) fn configure() {
     // SAFETY: mimalloc checks the option index, and reads the value when it next returns memory.
     unsafe { mi_option_set_default(HUGE_PAGES, WHOLE) }
+    // SAFETY: `mallopt` only stores the number.
+    #[cfg(target_env = "gnu")]
+    unsafe {
+        libc::mallopt(libc::M_MMAP_THRESHOLD, MAPPED);
+    }
     #[cfg(target_env = "gnu")]
     if let Some(cores) = std::thread::available_parallelism().ok().and_then(|cores| cores.get().try_into().ok()) {
         // SAFETY: `mallopt` only stores the number.
