@@ -92,8 +92,11 @@ pub(crate) struct Run<'s> {
     setup: Setup,
     /// The nodes that the plan has killed or paused.
     affected: Vec<String>,
-    /// Some node gets no heartbeats from another. turmoil's TCP does not retransmit, so that outlasts a short cut.
+    /// Some node gets no heartbeats from another, or no lease after messages were lost. turmoil's TCP does not
+    /// retransmit, so that outlasts a short cut, and one lost segment stalls its connection until it times out.
     has_silent_link: bool,
+    /// The plan has dropped messages at random.
+    has_lost_messages: bool,
     looked: Duration,
     glanced: Duration,
     faults: Vec<String>,
@@ -200,6 +203,7 @@ impl Run<'_> {
             setup,
             affected,
             has_silent_link: false,
+            has_lost_messages: false,
             looked,
             glanced,
             faults,
@@ -414,7 +418,9 @@ impl Run<'_> {
         if self.sim.elapsed() >= self.looked + OFTEN {
             self.looked = self.sim.elapsed();
             self.faults.extend(self.parties.look(&self.fleet, &self.network, self.looked));
-            self.has_silent_link = self.fleet.up().any(|(_, node)| !node.mesh.peers().iter().all(mesh::Peer::is_heard));
+            self.has_silent_link = self.fleet.up().any(|(_, node)| {
+                !node.mesh.peers().iter().all(mesh::Peer::is_heard) || self.has_lost_messages && !node.leased()
+            });
             self.look();
         }
     }

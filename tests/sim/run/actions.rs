@@ -42,7 +42,10 @@ impl Run<'_> {
             FaultAction::Isolate(node) => self.network.isolate(*node),
             FaultAction::Stall(node) => self.network.stall(*node),
             FaultAction::Delay(ms) => self.delay(*ms),
-            FaultAction::Lose(share) => self.sim.set_fail_rate(f64::from(*share) / 10_000.0),
+            FaultAction::Lose(share) => {
+                self.has_lost_messages = true;
+                self.sim.set_fail_rate(f64::from(*share) / 10_000.0);
+            }
             FaultAction::SetClock(node, ahead_ms) => self.fleet.seats[*node].set_clock(*ahead_ms),
             FaultAction::LoseUplink(node) => {
                 // It drains itself.
