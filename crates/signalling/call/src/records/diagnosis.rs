@@ -94,15 +94,14 @@ impl Evidence {
     fn of_switch(&self, are_legs_impaired: bool) -> Option<Impairment> {
         let unsent = self.legs.map(|(_, leg)| leg.unsent as f32 * 100.0 / leg.packets.max(FEWEST_PACKETS) as f32);
         let unsent = unsent[0].max(unsent[1]);
-        let interruption = |ms: u32, cause: &str| {
-            (ms >= INTERRUPTION_MS || (ms > 0 && are_legs_impaired)).then(|| Impairment {
-                cost_ms: ms as f32,
-                text: format!("{cause} interrupted the audio for {:.1} s", ms as f32 / 1000.0),
-            })
+        let interruption = |ms: u32, what: &str| {
+            (ms >= INTERRUPTION_MS || (ms > 0 && are_legs_impaired))
+                .then(|| Impairment { cost_ms: ms as f32, text: format!("{what} {:.1} s", ms as f32 / 1000.0) })
         };
         worst([
-            interruption(self.interrupted_ms, "a node failure"),
-            interruption(self.stalled_ms, "an overloaded or paused node"),
+            // The failed node's kernel, or a partitioned node, may have gone on forwarding.
+            interruption(self.interrupted_ms, "a node failure interrupted the audio for up to"),
+            interruption(self.stalled_ms, "an overloaded or paused node interrupted the audio for"),
             (unsent >= LOSS_PERCENT)
                 .then(|| self.share(unsent, format!("it failed to send {unsent:.0} % of the audio"))),
         ])
@@ -170,7 +169,7 @@ mod tests {
         check("carrier", "45 ms of jitter.", |it| it.legs[1].1.jitter_ms = 45.0);
         check("carrier", "took 700 ms.", |it| it.legs[1].1.round_trip_ms = Some(700.0));
         check("tandem", "failed to send 10 % of the audio.", |it| it.legs[0].1.unsent = 300);
-        check("tandem", "a node failure interrupted the audio for 2.5 s.", |it| it.interrupted_ms = 2500);
+        check("tandem", "a node failure interrupted the audio for up to 2.5 s.", |it| it.interrupted_ms = 2500);
     }
 
     #[test]
