@@ -25,6 +25,8 @@ const AWAITED_KEY: &[u8] = b"awaited";
 
 /// Bytes of entries kept in memory, besides those that are not written yet.
 const CACHED: usize = 32 << 20;
+/// The same in entries. Only a lagging node needs older ones, and a small entry takes several times its size in memory.
+const CACHED_ENTRIES: usize = 256;
 /// Maximum bytes per replication batch of several entries.
 const TOGETHER: usize = 192 << 10;
 
@@ -229,7 +231,7 @@ impl Tail {
     /// Evicts old log entries from the in-memory cache if they are already on disk.
     fn trim(&mut self) {
         let unwritten = self.unwritten.iter().map(|(first, _)| *first).min().unwrap_or(u64::MAX);
-        while self.bytes > CACHED
+        while (self.bytes > CACHED || self.entries.len() > CACHED_ENTRIES)
             && let Some(first) = self.entries.first_entry()
             && *first.key() < unwritten
         {
@@ -387,6 +389,19 @@ fn stopped() -> io::Error {
 mod tests {
     use super::*;
     use crate::Storage;
+
+    #[test]
+    fn only_the_newest_and_the_unwritten_entries_stay_in_memory() {
+        let (mut tail, leader) = (Tail::default(), Vote::new(1, 1).leader_id);
+        let entry = |index| Entry { log_id: Id::new(leader, index), payload: openraft::EntryPayload::Blank };
+        (1..=1_000).for_each(|index| tail.push(entry(index), 10));
+        tail.unwritten.push_back((101, Instant::now()));
+        tail.trim();
+        assert_eq!((tail.entries.len(), tail.bytes), (900, 9_000));
+        tail.unwritten.clear();
+        tail.trim();
+        assert_eq!((tail.entries.len(), tail.entries.keys().last()), (CACHED_ENTRIES, Some(&1_000)));
+    }
 
     #[test]
     fn the_thread_ends_with_its_owner_though_the_log_is_still_used() {
