@@ -2,6 +2,7 @@
 
 mod append;
 mod retention;
+mod spool;
 
 use crate::day::{Day, State, day_of, key};
 use crate::engine::{Change, Engine, Memory};

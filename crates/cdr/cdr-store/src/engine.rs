@@ -247,7 +247,8 @@ fn options() -> Options {
     options.create_if_missing(true);
     options.set_compression_type(DBCompressionType::None);
     options.set_merge_operator_associative("append", append_postings);
-    options.set_max_total_wal_size(Store::History.write_bytes() as u64);
+    // The settings never fill a write buffer, and keep every log file until this limit flushes them.
+    options.set_max_total_wal_size(Store::History.write_bytes() as u64 / 2);
     options.set_manifest_preallocation_size(64 << 10);
     options.set_max_open_files(256);
     options.set_log_level(LogLevel::Warn);
