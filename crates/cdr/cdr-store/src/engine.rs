@@ -245,6 +245,9 @@ fn options() -> Options {
     table.set_partition_filters(true);
     options.set_block_based_table_factory(&table);
     options.create_if_missing(true);
+    // glibc puts a block into any free part of its heap that fits, which then outlives the write buffer. These blocks
+    // are too large for that, so they are mapped, and returned after each flush.
+    options.set_arena_block_size(Store::History.write_bytes() / 8);
     options.set_compression_type(DBCompressionType::None);
     options.set_merge_operator_associative("append", append_postings);
     // The settings never fill a write buffer, and keep every log file until this limit flushes them.
