@@ -2,6 +2,7 @@
 
 mod party;
 
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
@@ -122,6 +123,45 @@ fn a_node_that_stops_waits_for_a_call_that_rings_over_its_connection() {
     assert_eq!(pbx.settle(vec![call], WAIT).answered.len(), 1, "{}", cluster.logs());
     gets(&cluster, &phone, "ACK", 1);
     assert!(cluster.wait_end(EDGE).0.success());
+}
+
+#[test]
+fn the_answer_reaches_a_tcp_caller_whose_node_has_stopped() {
+    let lab = Lab::shared();
+    let mut cluster = Cluster::serving(&lab);
+    let ((user, number), listener) = (LINES[0], TcpListener::bind((lab.host(PBX), 5070)).expect("free"));
+    listener.set_nonblocking(true).expect("settable");
+    let pbx = Party::with_contact(lab.host(PBX), "pbx", Via::Tcp, listener.local_addr().expect("bound"));
+    let phone = Party::behind_nat(lab.host(130), user, Via::Udp);
+    phone.register(&cluster.member(OTHERS[0]).sip());
+    phone.let_ring();
+    assert_eq!(drain(&cluster, &[]).0, Some(0));
+    pbx.call(&cluster.member(EDGE).sip(), number);
+    gets(&cluster, &phone, "INVITE", 1);
+    cluster.kill(EDGE);
+    phone.answer();
+
+    let mut accepted = None;
+    let connects = || accepted.insert(listener.accept()).is_ok();
+    assert!(holds_within(WAIT, connects), "no node connects\n{}", cluster.logs());
+    let (stream, _) = accepted.expect("tried").expect("accepted");
+    stream.set_read_timeout(Some(WAIT)).expect("settable");
+    let mut lines = BufReader::new(&stream).lines().map_while(Result::ok);
+    let head: Vec<String> = lines.by_ref().take_while(|line| !line.is_empty()).collect();
+    let header = |name: &str| head.iter().find(|line| line.starts_with(name)).expect(name);
+    assert_eq!(head[0], "SIP/2.0 200 OK");
+    let contact = header("Contact:").split(['<', '>']).nth(1).expect("a URI");
+    let owner = OTHERS.into_iter().find(|name| contact.contains(&cluster.member(name).sip())).expect(contact);
+    let dialog = ["Via:", "From:", "To:", "Call-ID:", "CSeq:"].map(|name| header(name).replace("INVITE", "ACK"));
+    let ack = format!("ACK {contact} SIP/2.0\r\n{}\r\nContent-Length: 0\r\n\r\n", dialog.join("\r\n"));
+    (&stream).write_all(ack.replace("z9hG4bK", "z9hG4bKack").as_bytes()).expect("it is open");
+
+    let call = || cluster.member(owner).json(&["calls"])["calls"][0].clone();
+    assert!(holds_within(WAIT, || call()["state"] == "connected"), "{}", call());
+    cluster.member(owner).cli(&["calls", "hangup", call()["id"].as_str().expect("an ID")]);
+    assert!(lines.any(|line| line.starts_with("BYE ")), "{}", cluster.logs());
+    let via = lines.find(|line| line.starts_with("Via:")).expect("a Via");
+    assert!(via.contains(&cluster.member(owner).sip()), "the dialog has moved: {via}");
 }
 
 /// The calls are at the lost node, or only the phones' flows are.

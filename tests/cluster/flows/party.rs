@@ -74,11 +74,16 @@ impl Party {
         assert_eq!(self.agent.final_response(id, WAIT).and_then(|response| response.code), Some(200));
     }
 
-    /// Places a call without credentials, and acknowledges its answer.
+    /// Places a call without credentials.
+    pub(super) fn call(&self, node: &str, number: &str) -> DialogId {
+        let flow = self.connect(node);
+        self.agent.with(|endpoint, _| endpoint.call(&self.user, number, flow, &silent_sdp(endpoint)))
+    }
+
+    /// Places a call, and acknowledges its answer.
     #[track_caller]
     pub(super) fn dial(&self, node: &str, number: &str) {
-        let flow = self.connect(node);
-        let id = self.agent.with(|endpoint, _| endpoint.call(&self.user, number, flow, &silent_sdp(endpoint)));
+        let id = self.call(node, number);
         assert_eq!(self.agent.final_response(id, WAIT).and_then(|response| response.code), Some(200));
     }
 

@@ -220,8 +220,12 @@ fn find_dialog(core: &Core, tag: &str, message: &Message) -> Option<(usize, Medi
 fn acknowledged(core: &mut Core, message: Message) -> Option<Event> {
     let (_, side) = find_dialog(core, message.to_tag()?, &message)?;
     let cseq = message.cseq()?.number;
-    let mut answers = core.tx.answers.iter_mut().filter(|answer| answer.side == side);
-    let late = answers.find_map(|answer| answer.machine.acknowledge(cseq).then_some(answer.late))?;
+    // The 2xx may have a direct copy.
+    let mut acknowledged = None;
+    for answer in core.tx.answers.iter_mut().filter(|answer| answer.side == side) {
+        acknowledged = acknowledged.or(answer.machine.acknowledge(cseq).then_some(answer.late));
+    }
+    let late = acknowledged?;
     Some(Event::Acknowledged { side, late, message: Arc::new(message) })
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod attempts;
 pub(crate) mod blocking;
 pub(crate) mod caller_probe;
 pub(crate) mod dialling;
+pub(crate) mod direct_answer;
 pub(crate) mod early_media;
 pub(crate) mod emergency;
 pub(crate) mod final_response;

@@ -57,9 +57,13 @@ pub(crate) fn accept(core: &mut Core, env: &Env<'_>, server: u32, code: u16, byt
 
 /// Whether the caller's ACK is addressed to this node's Contact, which shows that it has read this node's 2xx.
 pub(crate) fn is_for_this_node(core: &Core, env: &Env<'_>, ack: &sip::Message) -> bool {
-    let flow = core.paths.first().map(|path| path.leg(MediaSide::A).flow);
-    let ours = flow.map(|flow| core.contact(env, &flow, MediaSide::A));
-    let Some(ours) = ours.as_deref().map(|ours| ours.trim_matches(['<', '>'])) else { return false };
+    core.paths.first().is_some_and(|path| is_for_contact(core, env, ack, &path.leg(MediaSide::A).flow))
+}
+
+/// Whether the caller's ACK is addressed to our Contact on `flow`.
+pub(crate) fn is_for_contact(core: &Core, env: &Env<'_>, ack: &sip::Message, flow: &sip::Flow) -> bool {
+    let ours = core.contact(env, flow, MediaSide::A);
+    let ours = ours.trim_matches(['<', '>']);
     // Rules may change everything in our Contact but its address.
     let address = |uri| Uri::parse(uri).map(|uri| (uri.host, uri.port));
     !core.has_same_address

@@ -89,12 +89,17 @@ pub(crate) fn answer_again(core: &mut Core, env: &Env<'_>, side: MediaSide, form
     let (code, flow) = (former.code().unwrap_or(200), core.paths[0].leg(side).flow);
     let sdp = former.sdp().and_then(|_| core.media.repeat(side, false));
     let server = core.serve(env, side, &flow, &Arc::new(former.clone()));
-    let mut reply = Builder::status_as(code, former.reason_phrase());
+    let bytes = with_contact(former, &core.contact(env, &flow, side), sdp.as_ref());
+    ack::accept(core, env, server, code, bytes, None);
+}
+
+/// A copy of a 2xx with another Contact and SDP.
+pub(crate) fn with_contact(former: &Message, contact: &str, sdp: Option<&Bytes>) -> Bytes {
+    let mut reply = Builder::status_as(former.code().unwrap_or(200), former.reason_phrase());
     let ours = [Name::Contact, Name::ContentType, Name::ContentLength];
     for field in former.fields().iter().filter(|field| !ours.contains(&field.name)) {
         reply.field_ref(former, field);
     }
-    reply.add(Name::Contact, core.contact(env, &flow, side));
-    let bytes = body::finish(reply, former, sdp.as_ref());
-    ack::accept(core, env, server, code, bytes, None);
+    reply.add(Name::Contact, contact);
+    body::finish(reply, former, sdp)
 }

@@ -11,6 +11,7 @@ use crate::records::answered::Connected;
 use crate::records::charging::Ending;
 use crate::rejection::SetupResult;
 use crate::setup::caller_probe::AckCheck;
+use crate::setup::direct_answer::DirectAnswer;
 use crate::setup::fork::{self, Answer};
 use crate::setup::{final_response, late_offer};
 use crate::state::join::{Party, join};
@@ -27,6 +28,7 @@ pub(crate) struct Answering {
     /// full checkpoint is needed.
     channels: usize,
     doubt: Option<Box<AckCheck>>,
+    direct: Option<Box<DirectAnswer>>,
 }
 
 impl Answering {
@@ -80,17 +82,21 @@ impl Answering {
             core.out.push_back(Effect::Checkpoint(Point::C4));
             return Ok(State::Connected(call));
         }
-        let doubt = AckCheck::begin(core, env, late.is_some());
-        Ok(State::Answering(Self { call, channels: core.resources.acquired_targets().len(), doubt }))
+        let (doubt, direct) = (AckCheck::begin(core, env, late.is_some()), DirectAnswer::begin(core, env));
+        Ok(State::Answering(Self { call, channels: core.resources.acquired_targets().len(), doubt, direct }))
     }
 
     pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
         let doubt = self.doubt.as_deref().and_then(AckCheck::poll_timeout);
-        doubt.into_iter().chain(self.call.poll_timeout(core)).min()
+        let direct = self.direct.as_deref().and_then(DirectAnswer::poll_timeout);
+        doubt.into_iter().chain(direct).chain(self.call.poll_timeout(core)).min()
     }
 
     #[allow(clippy::wildcard_enum_match_arm, reason = "whatever else happens, happens as in a connected call")]
     pub(super) fn on_event(mut self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+        if let (Event::Timer, Some(direct)) = (&event, &mut self.direct) {
+            direct.on_timer(core, env);
+        }
         if let (Event::Timer, Some(doubt)) = (&event, &mut self.doubt)
             && doubt.on_timer(core, env)
         {
@@ -99,12 +105,14 @@ impl Answering {
         }
         match event {
             Event::Acknowledged { side: MediaSide::A, late, message } => {
+                let is_direct = self.direct.is_some_and(|direct| direct.on_ack(core, env, &message));
                 core.must_move_caller =
                     self.doubt.is_some() && late.is_none() && !ack::is_for_this_node(core, env, &message);
                 // A full checkpoint is needed if more changed than the ACK: a deferred request proceeds now, the
-                // caller is re-invited, the recording or a prompt starts, or an earlier attempt's channel was released
-                // meanwhile.
+                // caller has moved or is re-invited, the recording or a prompt starts, or an earlier attempt's channel
+                // was released meanwhile.
                 let has_changed = core.held.is_some()
+                    || is_direct
                     || core.must_move_caller
                     || core.media.has_recording()
                     || core.media.has_local_party()

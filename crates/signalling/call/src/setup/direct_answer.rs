@@ -1,0 +1,77 @@
+//! Delivers the 2xx to a caller whose INVITE was forwarded by a node that has stopped or failed since.
+//!
+//! Nothing reports that. So a 2xx that gets no ACK is also sent from this node, with this node's Contact, and over a new
+//! connection if necessary (RFC 3261 §18.2.2). The address of the ACK shows which copy the caller has read.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::transactions::Answer;
+use crate::dialog::ack;
+use crate::effect::MediaSide;
+use crate::setup::final_response;
+use crate::takeover::undo::way_back;
+use primitives::clock::Instant;
+use sip::transaction::AnswerRetransmit;
+use sip::{Flow, Message, Name};
+use std::time::Duration;
+
+/// How long the 2xx goes only through the forwarding node. It has been sent twice by then.
+const DELAY: Duration = Duration::from_secs(1);
+
+/// The direct copy of a 2xx.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DirectAnswer {
+    /// When to send it; `None` once it was sent.
+    at: Option<Instant>,
+    /// The flow for our requests to a caller that has read it.
+    flow: Flow,
+}
+
+impl DirectAnswer {
+    /// Starts waiting for the ACK. `None` if the INVITE was not forwarded, or this node cannot reach the caller.
+    pub(crate) fn begin(core: &Core, env: &Env<'_>) -> Option<Box<Self>> {
+        let leg = core.leg(MediaSide::A).filter(|leg| leg.flow.edge != 0 && !leg.flow.is_between_calls())?;
+        let locals = env.locals.for_trunk(core.trunk_at(MediaSide::A).map(|trunk| &**trunk));
+        if locals.sip.is_empty() {
+            return None;
+        }
+        let flow = leg.direct_flow(&locals, core.is_certified(MediaSide::A))?;
+        Some(Box::new(Self { at: Some(env.now.mono + DELAY), flow }))
+    }
+
+    pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
+        self.at
+    }
+
+    /// Sends the copy if it is due.
+    pub(crate) fn on_timer(&mut self, core: &mut Core, env: &Env<'_>) {
+        if self.at.take_if(|at| env.now.mono >= *at).is_some() {
+            self.send(core, env);
+        }
+    }
+
+    fn send(&self, core: &mut Core, env: &Env<'_>) -> Option<()> {
+        let first = core.tx.unacknowledged(MediaSide::A)?;
+        let response = Message::parse(first.machine.response()?.clone()).ok()?;
+        // Only the address changes, because the trunk's rules may have edited the rest.
+        let trunk = core.trunk_at(MediaSide::A).map(|trunk| &**trunk);
+        let [theirs, ours] = [&first.to, &self.flow].map(|flow| env.locals.advertised_to(flow, trunk));
+        let contact = response.get(Name::Contact)?.replace(&*theirs, &ours);
+        let bytes = final_response::with_contact(&response, &contact, response.sdp().as_ref());
+        let to = Flow { local: self.flow.local, ..way_back(env, Flow { edge: 0, ..first.to }, &response) };
+        let machine = AnswerRetransmit::new(env.now.mono, bytes.clone(), response.cseq()?.number, &env.settings.timers);
+        let copy = Answer { to, machine, ..*first };
+        core.send(copy.outline, bytes, to, 0);
+        core.tx.answers.push(Box::new(copy));
+        Some(())
+    }
+
+    /// Moves the caller's leg to this node if its ACK is for the copy. Returns whether it is.
+    pub(crate) fn on_ack(&self, core: &mut Core, env: &Env<'_>, ack: &Message) -> bool {
+        let is_direct = self.at.is_none() && ack::is_for_contact(core, env, ack, &self.flow);
+        if is_direct {
+            core.paths[0].leg_mut(MediaSide::A).flow = self.flow;
+        }
+        is_direct
+    }
+}
