@@ -214,18 +214,34 @@ fn all_nodes_stay_in_service_if_all_are_starved() {
     assert!(!holds_within(WAIT / 4, drains), "{}", cluster.logs());
 }
 
-#[test]
-fn a_drain_moves_only_the_calls_for_which_other_nodes_have_ports() {
-    let lab = Lab::shared();
-    let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
-    let capacities = [("fra-1", 1_u16), ("ams-1", 6)];
-    for (name, calls) in capacities {
+/// A cluster in which these nodes have ports for only so many calls.
+fn with_ports<'l>(lab: &'l Lab, capacities: &[(&str, u16)]) -> Cluster<'l> {
+    let mut cluster = Cluster::new(lab, local_cluster::bundled::three_sites().expect("valid"));
+    for &(name, calls) in capacities {
         let ports = vec![20_000, 20_000 + i64::from(calls) * 4 - 1];
         let node = cluster.member(name).node().clone().with("media", "ports", ports.into());
         cluster.reinstall(name, node.expect("a valid key"));
     }
     cluster.serve();
-    let (cluster, pbx, carrier) = wide_of(&lab, cluster);
+    cluster
+}
+
+#[test]
+fn calls_of_a_failed_node_that_do_not_fit_on_one_node_go_to_another() {
+    let lab = Lab::shared();
+    let (mut cluster, pbx, carrier) = wide_of(&lab, with_ports(&lab, &[("fra-1", 1)]));
+    let calls = answered(&cluster, &pbx, "lon-1");
+    cluster.kill("lon-1");
+    let counts = || ["fra-1", "ams-1"].map(|name| calls_at(cluster.member(name)));
+    assert!(eventually(WAIT, || counts() == [1, calls.len() - 1]), "{:?}\n{}", counts(), cluster.logs());
+    all_go_on(&cluster, &pbx, &calls, cluster.member("ams-1"));
+    assert_eq!(carrier.talking(), calls.len());
+}
+
+#[test]
+fn a_drain_moves_only_the_calls_for_which_other_nodes_have_ports() {
+    let (lab, capacities) = (Lab::shared(), [("fra-1", 1), ("ams-1", 6)]);
+    let (cluster, pbx, carrier) = wide_of(&lab, with_ports(&lab, &capacities));
     let (calls, drained) = (answered(&cluster, &pbx, "lon-1"), cluster.member("lon-1"));
     assert_ne!(drained.cli(&["cluster", "drain", "lon-1", "--patience-seconds", "4"]).0, Some(0), "calls remain");
     let are_full = || capacities.iter().all(|(name, calls)| calls_at(cluster.member(name)) == usize::from(*calls));

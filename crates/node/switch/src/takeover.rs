@@ -9,6 +9,7 @@ pub(crate) mod crashed;
 mod drain;
 mod invites;
 mod overdue;
+mod ports;
 mod postponed;
 mod probes;
 pub(crate) mod reclaim;
@@ -196,14 +197,7 @@ impl Takeover {
         is_substitute: bool,
     ) -> Kept {
         let entries = pieces.into_iter().filter_map(|piece| Some((piece.call, Entry::read(piece.what, sent)?)));
-        // A draining node can keep a call for which there are no ports here. A failed one cannot.
-        let has_failed = incarnation.is_over(&here.cluster.replicated());
-        let (fitting, others): (Vec<_>, Vec<_>) =
-            entries.partition(|(id, entry)| has_failed || drain::reserve_ports(here, *id, &entry.state()));
-        let mut not = self.claims.inherit(here, incarnation, fitting, is_substitute);
-        not.iter().for_each(|id| here.effects.media.end_reservation(*id));
-        not.extend(others.into_iter().map(|(id, _)| id));
-        Kept { not }
+        Kept { not: self.claims.inherit(here, incarnation, entries.collect(), is_substitute) }
     }
 
     /// Whether a call may be about to be taken over, here or from here: it is queued for takeover, or its checkpoint is

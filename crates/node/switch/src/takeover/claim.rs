@@ -5,9 +5,9 @@
 //! call has two owners ([`super::successors`] has the one exception). Channels are counted at once, before the trunk's
 //! leader releases the failed node's quota; the re-INVITEs are paced.
 
-use super::TIMEOUT;
 use super::secondary_replicas::{SecondCopies, Verdict, verdict_on_primary};
 use super::successors::{Choices, Chooser, Successor};
+use super::{TIMEOUT, ports};
 use crate::calls::Calls;
 use crate::calls::message::{CallMessage, Move};
 use crate::calls::slot::CallSlot;
@@ -55,7 +55,8 @@ enum ClaimOutcome {
     Now,
     /// This node already had the call.
     Before,
-    /// This node cannot serve the call yet, or still has an instance of it from a previous incarnation or a drain.
+    /// This node cannot serve the call yet, has no ports for it, or still has an instance of it from a previous
+    /// incarnation or a drain.
     NotYet,
     /// No node can take the call over.
     Never,
@@ -207,7 +208,9 @@ impl Claims {
                     let took = kept.map_or(ClaimOutcome::Never, |(_, entry)| {
                         self.accept(here, incarnation, call, &entry, is_substitute)
                     });
-                    if took != ClaimOutcome::NotYet {
+                    if took == ClaimOutcome::NotYet {
+                        self.choices.reopen(incarnation, call);
+                    } else {
                         here.replication.kept.remove(incarnation, call);
                     }
                     taken += u64::from(took == ClaimOutcome::Now);
@@ -302,9 +305,14 @@ impl Claims {
                 return ClaimOutcome::Never;
             }
         };
+        let (silent, age) =
+            (here.takeover.last_heard(incarnation.node).since(entry.alive), now.mono.since(entry.alive));
+        let is_stale = silent > STALE || !call.is_answered() && age > STALE_SETUP;
+        if !is_stale && !ports::admit(here, incarnation, &call, age) {
+            return ClaimOutcome::NotYet;
+        }
         call.invite().into_iter().for_each(|invite| here.takeover.invites.insert(invite));
-        let silent = here.takeover.last_heard(incarnation.node).since(entry.alive);
-        if silent > STALE || !call.is_answered() && now.mono.since(entry.alive) > STALE_SETUP {
+        if is_stale {
             tracing::debug!(call = %id, ?silent, "takeover: skipping a call of a failed node; its checkpoint is so old that the call has probably ended");
             metrics::counter!("tandem_takeover_calls_total", "result" => "stale").increment(1);
             if !call.is_answered() {
@@ -313,7 +321,9 @@ impl Claims {
             return ClaimOutcome::Never;
         }
         let is_ringing = !call.is_answered();
-        if !here.takeover.postponed.insert(here, incarnation, &call, entry) {
+        if here.takeover.postponed.insert(here, incarnation, &call, entry) {
+            here.effects.media.end_reservation(id);
+        } else {
             self.enqueue(here, incarnation, Restored::new(here, call), entry, is_ringing);
         }
         ClaimOutcome::Now
@@ -477,14 +487,16 @@ async fn last_copies(here: &Arc<Calls>, incarnation: NodeIncarnation, doubtful: 
 
 /// Hands calls to the node that takes them over. Calls that it does not accept stay here and are retried.
 async fn hand_on(here: &Arc<Calls>, incarnation: NodeIncarnation, successor: Successor, calls: Vec<CallId>) {
-    let mut rest = &calls[..];
+    let (mut rest, choices) = (&calls[..], &here.takeover.claims.choices);
     while !rest.is_empty() {
         let (mut bytes, mut count) = (0, 0);
         let (now, mut pieces) = (supervise::now().mono, Vec::new());
         while bytes < MESSAGE_BYTES && count < rest.len() {
             for (call, entry) in here.replication.kept.some(incarnation, &rest[count..=count]) {
-                bytes += entry.size();
-                pieces.push(entry.piece(call, now));
+                if choices.offer(incarnation, call, successor) {
+                    bytes += entry.size();
+                    pieces.push(entry.piece(call, now));
+                }
             }
             count += 1;
         }
@@ -497,8 +509,12 @@ async fn hand_on(here: &Arc<Calls>, incarnation: NodeIncarnation, successor: Suc
         let message = Timed::new(&here.cluster, now, message);
         let answer = here.cluster.ask(successor.node, Kind::Checkpoint, message, TIMEOUT).await;
         let Some(Kept { not }) = answer.as_deref().and_then(Kept::decode) else { return };
-        for call in sent.into_iter().filter(|call| !not.contains(call)) {
-            here.replication.kept.remove(incarnation, call);
+        for call in sent {
+            if not.contains(&call) {
+                choices.refused(incarnation, call);
+            } else {
+                here.replication.kept.remove(incarnation, call);
+            }
         }
         rest = &rest[count..];
     }

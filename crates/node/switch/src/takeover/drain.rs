@@ -67,17 +67,6 @@ async fn move_all(here: &Arc<Calls>) {
     }
 }
 
-/// Reserves this node's ports for a call that a draining node offers. Returns `false` if there are too few.
-pub(super) fn reserve_ports(here: &Calls, id: CallId, state: &[u8]) -> bool {
-    // An unreadable checkpoint is reported by the takeover.
-    let pairs = here.contexts.restore(state, Duration::ZERO, supervise::now()).map_or(0, |call| call.port_pairs());
-    let fits = here.effects.media.reserve(id, pairs);
-    if !fits {
-        here.cluster.reach.changed.notify_one();
-    }
-    fits
-}
-
 /// Moves those of the given calls that can move now. Returns whether there were any.
 async fn move_some(here: &Arc<Calls>, calls: &[(CallId, CallRef)]) -> bool {
     let (me, replicated) = (here.cluster.me(), here.cluster.replicated());

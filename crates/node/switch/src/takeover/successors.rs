@@ -1,7 +1,7 @@
 //! Chooses a substitute for the shard's owner when that owner cannot reach a call's trunks, or has no ports.
 //!
 //! Normally the shard's epoch ensures that only one node takes a call over. Here the node that holds the checkpoint
-//! ensures it: it chooses once, and keeps that choice until the chosen node has the call or is fenced.
+//! ensures it: it keeps its choice until the chosen node has the call, is fenced, or has refused every offer.
 
 use crate::calls::Calls;
 use crate::replication::wire::NodeIncarnation;
@@ -49,9 +49,18 @@ impl<'a> Chooser<'a> {
     }
 }
 
-/// The takeover node chosen for each stored call of a failed node: a substitute, or `None` for the shard's owner.
+/// The takeover node chosen for a call.
+#[derive(Clone, Copy)]
+struct Choice {
+    /// `None` for the shard's owner.
+    substitute: Option<NodeIncarnation>,
+    /// The offers that were not refused. The chosen node may have accepted one whose reply is missing.
+    offers: u32,
+}
+
+/// The choice for each stored call of a failed node.
 #[derive(Default)]
-pub(super) struct Choices(Mutex<BTreeMap<NodeIncarnation, FxHashMap<CallId, Option<NodeIncarnation>>>>);
+pub(super) struct Choices(Mutex<BTreeMap<NodeIncarnation, FxHashMap<CallId, Choice>>>);
 
 impl Choices {
     /// Drops the failed nodes that no longer have calls stored here.
@@ -73,17 +82,62 @@ impl Choices {
         let owner = replicated.shard(id.shard).owner.filter(|owner| is_live(owner) && cluster.is_up(*owner));
         let mut choices = self.0.lock();
         let choices = choices.entry(incarnation).or_default();
-        let choice = match choices.get(&id) {
-            Some(&choice) if !choice.is_some_and(|substitute| substitute.is_over(&replicated)) => choice,
+        let substitute = match choices.get(&id) {
+            Some(choice) if !choice.substitute.is_some_and(|node| node.is_over(&replicated)) => choice.substitute,
             Some(_) | None => {
                 let owner = owner?;
                 let (_, entry) = chooser.here.replication.kept.some(incarnation, &[id]).pop()?;
                 let member = chooser.substitute(owner, id, &entry.state()).and_then(|node| replicated.member(node));
-                let choice = member.map(|member| NodeIncarnation { node: member.id, incarnation: member.incarnation });
-                choices.insert(id, choice);
-                choice
+                let substitute = member.map(|it| NodeIncarnation { node: it.id, incarnation: it.incarnation });
+                choices.insert(id, Choice { substitute, offers: 0 });
+                substitute
             }
         };
-        Some(Successor { node: choice.map(|substitute| substitute.node).or(owner)?, is_substitute: choice.is_some() })
+        Some(Successor { node: substitute.map(|it| it.node).or(owner)?, is_substitute: substitute.is_some() })
+    }
+
+    /// Records that a call is about to be sent to `successor`. Returns `false` if that is no longer its choice.
+    pub(super) fn offer(&self, incarnation: NodeIncarnation, id: CallId, successor: Successor) -> bool {
+        let mut choices = self.0.lock();
+        let choice = choices.get_mut(&incarnation).and_then(|choices| choices.get_mut(&id));
+        let substitute = successor.is_substitute.then_some(successor.node);
+        let choice = choice.filter(|choice| choice.substitute.map(|it| it.node) == substitute);
+        choice.map(|choice| choice.offers = choice.offers.saturating_add(1)).is_some()
+    }
+
+    /// Records that the chosen node has refused an offer.
+    pub(super) fn refused(&self, incarnation: NodeIncarnation, id: CallId) {
+        if let Some(choice) = self.0.lock().get_mut(&incarnation).and_then(|choices| choices.get_mut(&id)) {
+            choice.offers = choice.offers.saturating_sub(1);
+        }
+        self.reopen(incarnation, id);
+    }
+
+    /// Lets the next scan choose again, unless another node may have the call.
+    pub(super) fn reopen(&self, incarnation: NodeIncarnation, id: CallId) {
+        if let Some(choices) = self.0.lock().get_mut(&incarnation)
+            && choices.get(&id).is_some_and(|choice| choice.offers == 0)
+        {
+            choices.remove(&id);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_goes_to_another_node_only_if_every_offer_was_refused() {
+        let (failed, id) = (NodeIncarnation { node: 1, incarnation: 1 }, CallId::default());
+        let [owner, other] = [(2, false), (3, true)].map(|(node, is_substitute)| Successor { node, is_substitute });
+        for unanswered in [0, 1] {
+            let choices = Choices::default();
+            choices.0.lock().entry(failed).or_default().insert(id, Choice { substitute: None, offers: 0 });
+            assert!(!choices.offer(failed, id, other));
+            (0..=unanswered).for_each(|_| assert!(choices.offer(failed, id, owner)));
+            choices.refused(failed, id);
+            assert_eq!(choices.offer(failed, id, owner), unanswered > 0, "whether the choice still holds");
+        }
     }
 }
