@@ -77,9 +77,10 @@ impl Cells<'_> {
             return Ok(None);
         }
         let read = match text {
-            sheets::NOT_CALCULATED => {
-                problem("the formula has no stored result", "open the workbook in a spreadsheet and save it again")
-            }
+            sheets::NOT_CALCULATED => problem(
+                "the formula has no stored result",
+                "open the workbook in a spreadsheet, recalculate all cells and save it again",
+            ),
             _ if is_struck(text) => problem("the cell is struck through", "remove the row or the strikethrough"),
             _ => read(text),
         };

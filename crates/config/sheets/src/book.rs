@@ -4,6 +4,7 @@ mod biff;
 mod excel;
 mod format;
 mod lines;
+mod notes;
 mod ods;
 mod xml;
 
@@ -59,7 +60,7 @@ impl Form {
 pub struct Book {
     /// The sheets in tab order, without hidden and empty ones.
     pub sheets: Vec<Sheet>,
-    /// Text outside the grid: cell comments and text boxes (XLSX, ODS), page headers and footers (XLSX).
+    /// Text outside the grid: cell comments, text boxes, page headers and footers.
     pub comments: Vec<String>,
 }
 
@@ -92,12 +93,11 @@ impl Book {
             let mut archive = ZipArchive::new(Cursor::new(bytes)).map_err(damaged)?;
             let names: Vec<String> = archive.file_names().flatten().map(String::from).collect();
             match Form::of_archive(&names).ok_or_else(|| unreadable("unknown format"))? {
-                Form::Xlsx => excel::read_xlsx(bytes, &mut book)?,
+                Form::Xlsx => excel::read_xlsx(bytes, &mut archive, &mut book)?,
                 Form::Xlsb => excel::read_xlsb(bytes, &mut archive, &mut book)?,
                 Form::Ods => ods::read(&mut archive, &mut book)?,
             }
-            excel::read_comments(&mut archive, &names, &mut book)?;
-            excel::read_page_headers(&mut archive, &names, &mut book)?;
+            notes::read(&mut archive, &names, &mut book)?;
         }
         if book.sheets.is_empty() {
             return Err(Unreadable::new("the workbook is empty", "check that it is the right file"));

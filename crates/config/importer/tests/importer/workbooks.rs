@@ -116,6 +116,11 @@ fn xlsx_parts(sheets: &[Sheet]) -> Vec<(String, String)> {
 
 /// OpenDocument (1.3, part 3, §9).
 fn ods(sheets: &[Sheet]) -> Vec<u8> {
+    ods_with(sheets, "")
+}
+
+/// The same, with a page footer.
+fn ods_with(sheets: &[Sheet], footer: &str) -> Vec<u8> {
     const NAMES: &str = "urn:oasis:names:tc:opendocument:xmlns";
     let cell = |cell: &&str| {
         let (text, style) = styled(cell);
@@ -145,11 +150,17 @@ fn ods(sheets: &[Sheet]) -> Vec<u8> {
         ("mimetype".to_owned(), "application/vnd.oasis.opendocument.spreadsheet".to_owned()),
         ("META-INF/manifest.xml".to_owned(), format!("<m:manifest xmlns:m=\"{NAMES}:manifest:1.0\"></m:manifest>")),
         ("content.xml".to_owned(), content),
+        ("styles.xml".to_owned(), format!("<style:footer><text:p>{footer}</text:p></style:footer>")),
     ])
 }
 
 /// The format of Excel 97 ([MS-XLS] 2.4): records in a stream of a compound file.
 fn xls(sheets: &[Sheet]) -> Vec<u8> {
+    xls_with(sheets, &[])
+}
+
+/// The same, with further records at the end of each sheet.
+fn xls_with(sheets: &[Sheet], more: &[(u16, &[u8])]) -> Vec<u8> {
     const BOF: u16 = 0x0809;
     const EOF: u16 = 0x000a;
     const BOUND_SHEET: u16 = 0x0085;
@@ -178,7 +189,8 @@ fn xls(sheets: &[Sheet]) -> Vec<u8> {
         let range = |(row, column)| record(MERGE_CELLS, &[&[1, row, row + 1, column, column].map(short).concat()]);
         let ranges: Vec<u8> = merged(rows).flat_map(range).collect();
         let rows: Vec<Vec<u8>> = (0..).zip(rows.iter()).map(cells).collect();
-        [begin(0x10), rows.concat(), ranges, record(EOF, &[])].concat()
+        let more = more.iter().flat_map(|(kind, data)| record(*kind, &[data])).collect();
+        [begin(0x10), rows.concat(), ranges, more, record(EOF, &[])].concat()
     };
     let bound = |name: &str, at: usize| {
         let at = u32::try_from(at).expect("it is small").to_le_bytes();
@@ -321,6 +333,45 @@ fn page_headers_and_footers_are_reviewed() {
     let messages = import("firstHeader", "&CCurrency: CHF").expect_err("another currency");
     assert!(messages.contains("the file is in CHF"), "{messages}");
     assert_eq!(import("oddFooter", "&L&A&C&12Page &P of &N").as_deref(), Ok("233 0.2 0 1/1; 23324 0.25 0 1/1"));
+}
+
+#[test]
+fn footers_and_comments_of_xls_and_ods_are_reviewed() {
+    const FOOTER: u16 = 0x0015;
+    const TEXT_OBJECT: u16 = 0x01b6;
+    const CONTINUE: u16 = 0x003c;
+    let comment: [(u16, &[u8]); 4] = [
+        (TEXT_OBJECT, &[0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 12, 0, 16, 0]),
+        (CONTINUE, b"\0Billing 30"),
+        (CONTINUE, b"\x01/\x006\0"),
+        (CONTINUE, &[65; 16]),
+    ];
+    for (file, bytes) in [
+        ("r.xls", xls_with(&[STANDARD], &[(FOOTER, b"\x0e\0\0&RBilling 30/6")])),
+        ("r.xls", xls_with(&[STANDARD], &comment)),
+        ("r.ods", ods_with(&[STANDARD], "Billing<text:s/><text:span>30/6</text:span>")),
+    ] {
+        let messages = import_file(file, &bytes, &[]).expect_err(file);
+        assert!(messages.contains("\"Billing 30/6\" may affect the billing increment"), "{messages}");
+    }
+    let pages = "Page <text:page-number>1</text:page-number>/<text:page-count>60</text:page-count>";
+    assert!(import_file("r.ods", &ods_with(&[STANDARD], pages), &[]).is_ok());
+}
+
+#[test]
+fn a_zero_that_a_script_stored_for_a_formula_is_no_price() {
+    let import = |result: &str, settings: &str| {
+        let mut parts = xlsx_parts(&[("Rates", &[&["Code", "Rate"], &["44", "=0.01*2"]])]);
+        for (_, text) in &mut parts {
+            *text = text.replace("<v/>", &format!("<v>{result}</v>"));
+            *text = text.replace("</workbook>", &format!("<calcPr {settings}/></workbook>"));
+        }
+        import_file("r.xlsx", &zipped(&parts), &[])
+    };
+    let messages = import("0", "fullCalcOnLoad=\"1\"").expect_err("a placeholder");
+    assert!(messages.contains("no stored result"), "{messages}");
+    assert_eq!(import("0.02", "fullCalcOnLoad=\"1\"").as_deref(), Ok("44 0.02 0 1/1"));
+    assert_eq!(import("0", "calcId=\"191029\"").as_deref(), Ok("44 0 0 1/1"));
 }
 
 #[test]

@@ -1,6 +1,7 @@
-//! Cell formats of the binary Excel formats, which calamine does not expose.
+//! Cell formats and notes of the binary Excel formats, which calamine does not expose.
 
 use super::format::{NumberFormat, Style};
+use super::notes::Note;
 use super::{Archive, unreadable};
 use crate::Unreadable;
 use std::collections::BTreeMap;
@@ -9,11 +10,15 @@ use std::io::{self, Cursor, Read as _};
 // Record types of [MS-XLS] 2.3.
 const FORMULA: u16 = 0x0006;
 const EOF: u16 = 0x000a;
+const HEADER: u16 = 0x0014;
+const FOOTER: u16 = 0x0015;
 const FONT: u16 = 0x0031;
+const CONTINUE: u16 = 0x003c;
 const BOUND_SHEET: u16 = 0x0085;
 const MUL_RK: u16 = 0x00bd;
 const XF: u16 = 0x00e0;
 const LABEL_SST: u16 = 0x00fd;
+const TXO: u16 = 0x01b6;
 const NUMBER: u16 = 0x0203;
 const LABEL: u16 = 0x0204;
 const RK: u16 = 0x027e;
@@ -23,8 +28,10 @@ const BOF: u16 = 0x0809;
 // Record types of [MS-XLSB] 2.3.
 const BRT_FMT: usize = 44;
 const BRT_XF: usize = 47;
+const BRT_BEGIN_HEADER_FOOTER: usize = 479;
 const BRT_BEGIN_CELL_XFS: usize = 617;
 const BRT_END_CELL_XFS: usize = 618;
+const BRT_COMMENT_TEXT: usize = 637;
 
 /// The little-endian number at `offset`, or 0 past the end.
 fn short(data: &[u8], offset: usize) -> u16 {
@@ -33,6 +40,13 @@ fn short(data: &[u8], offset: usize) -> u16 {
 
 fn utf16(data: &[u8]) -> String {
     String::from_utf16_lossy(&data.chunks_exact(2).map(|pair| short(pair, 0)).collect::<Vec<_>>())
+}
+
+/// The text from `offset`. Since Excel 97, the byte before it says whether it is UTF-16 ([MS-XLS] 2.5.294).
+fn text_at(data: &[u8], offset: usize, is_unicode: bool) -> String {
+    let text = data.get(offset..).unwrap_or_default();
+    let is_wide = is_unicode && data.get(offset - 1).is_some_and(|flags| flags & 1 != 0);
+    if is_wide { utf16(text) } else { encoding_rs::WINDOWS_1252.decode(text).0.into_owned() }
 }
 
 /// The type and body of each record of an XLS substream, without those of embedded charts.
@@ -54,9 +68,10 @@ fn records(mut stream: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     })
 }
 
-/// The cell styles of an XLS file.
+/// The cell styles and notes of an XLS file.
 pub(super) struct XlsStyles {
     stream: Vec<u8>,
+    is_unicode: bool,
     /// The styles by XF index.
     styles: Vec<Style>,
     /// The offset of each sheet in the stream.
@@ -75,10 +90,7 @@ impl XlsStyles {
             match kind {
                 FONT => struck.push(short(data, 2) & 8 != 0),
                 FORMAT => {
-                    let text = data.get(if is_unicode { 5 } else { 3 }..).unwrap_or_default();
-                    let is_wide = is_unicode && short(data, 4) & 1 != 0;
-                    let code =
-                        if is_wide { utf16(text) } else { encoding_rs::WINDOWS_1252.decode(text).0.into_owned() };
+                    let code = text_at(data, if is_unicode { 5 } else { 3 }, is_unicode);
                     formats.insert(short(data, 0), NumberFormat::of_code(&code));
                 }
                 XF => xfs.push((short(data, 0), short(data, 2))),
@@ -91,14 +103,37 @@ impl XlsStyles {
             // There is no font 4 ([MS-XLS] 2.5.129).
             is_struck: struck.get(usize::from(font - u16::from(font > 4))) == Some(&true),
         };
-        Ok(Self { styles: xfs.into_iter().map(style).collect(), stream, sheets })
+        Ok(Self { styles: xfs.into_iter().map(style).collect(), stream, is_unicode, sheets })
+    }
+
+    fn records_of(&self, sheet: usize) -> impl Iterator<Item = (u16, &[u8])> {
+        records(self.sheets.get(sheet).and_then(|offset| self.stream.get(*offset..)).unwrap_or_default())
+    }
+
+    /// The comments, text boxes, page header and footer of a sheet.
+    pub(super) fn notes(&self, sheet: usize) -> Vec<Note> {
+        let (mut notes, mut records) = (Vec::new(), self.records_of(sheet).peekable());
+        while let Some((kind, data)) = records.next() {
+            if matches!(kind, HEADER | FOOTER) {
+                notes.push(Note::Margin(text_at(data, if self.is_unicode { 3 } else { 1 }, self.is_unicode)));
+            } else if kind == TXO {
+                // The text follows in pieces, and then its formatting ([MS-XLS] 2.4.329).
+                let (mut text, mut missing) = (String::new(), usize::from(short(data, 10)));
+                while let Some((_, piece)) = records.next_if(|(kind, _)| *kind == CONTINUE && missing > 0) {
+                    let piece = text_at(piece, 1, true);
+                    missing = missing.saturating_sub(piece.encode_utf16().count());
+                    text.push_str(&piece);
+                }
+                notes.push(Note::Plain(text));
+            }
+        }
+        notes
     }
 
     /// The cells of a sheet that do not have the default style.
     pub(super) fn of_sheet(&self, index: usize) -> BTreeMap<(u32, u32), &Style> {
-        let stream = self.sheets.get(index).and_then(|offset| self.stream.get(*offset..)).unwrap_or_default();
         let (mut cells, plain) = (BTreeMap::new(), Style::default());
-        for (kind, data) in records(stream) {
+        for (kind, data) in self.records_of(index) {
             let count = match kind {
                 FORMULA | LABEL_SST | NUMBER | LABEL | RK => 1,
                 MUL_RK => data.len().saturating_sub(6) / 6,
@@ -144,6 +179,28 @@ fn has_units(mut styles: &[u8]) -> bool {
     false
 }
 
+/// The comments, page headers and footers in a part of an XLSB file.
+pub(super) fn xlsb_notes(mut part: &[u8]) -> Vec<Note> {
+    let mut notes = Vec::new();
+    while let Some((kind, data)) = xlsb_record(&mut part) {
+        // Flags precede the strings.
+        if kind == BRT_BEGIN_HEADER_FOOTER {
+            let mut strings = data.get(2..).unwrap_or_default();
+            notes.extend(std::iter::from_fn(|| xlsb_string(&mut strings)).map(Note::Margin));
+        } else if kind == BRT_COMMENT_TEXT {
+            notes.extend(xlsb_string(&mut data.get(1..).unwrap_or_default()).map(Note::Plain));
+        }
+    }
+    notes
+}
+
+/// The next `XLNullableWideString` of [MS-XLSB].
+fn xlsb_string(bytes: &mut &[u8]) -> Option<String> {
+    let length = u32::from_le_bytes(*bytes.split_off(..4)?.first_chunk()?);
+    let length = if length == u32::MAX { 0 } else { usize::try_from(length).ok()? };
+    bytes.split_off(..length.checked_mul(2)?).map(utf16)
+}
+
 /// The next record. Type and length have seven bits per byte ([MS-XLSB] 2.1.4).
 fn xlsb_record<'b>(bytes: &mut &'b [u8]) -> Option<(usize, &'b [u8])> {
     let mut number = || {
@@ -169,5 +226,15 @@ mod tests {
         };
         let found = ["0.0000", "yyyy\\-mm\\-dd", "[$$-409]0.00", "000"].map(|code| has_units(&styles(code)));
         assert_eq!(found, [false, false, true, true]);
+    }
+
+    #[test]
+    fn xlsb_footers_and_comments_are_read() {
+        // No header and the footer "60/1", then a comment "EUR" with its count of formatting runs.
+        let part =
+            b"\xdf\x03\x12\0\0\xff\xff\xff\xff\x04\0\0\x006\x000\0/\x001\0\xfd\x04\x0f\x01\x03\0\0\0E\0U\0R\0\0\0\0\0";
+        let mut book = crate::Book::default();
+        xlsb_notes(part).into_iter().try_for_each(|note| note.add_to(&mut book)).expect("short");
+        assert_eq!(book.comments, ["60/1", "EUR"]);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::format::{NumberFormat, Style};
 use super::lines::Lines;
-use super::xml::{Node, walk};
+use super::xml::{Node, attribute, walk};
 use super::{Archive, Book, NOT_CALCULATED, biff, unreadable};
 use crate::Unreadable;
 use calamine::{
@@ -34,12 +34,12 @@ fn lines(book: &Book, merged: &[Dimensions]) -> Lines {
     lines
 }
 
-pub(super) fn read_xlsx(bytes: &[u8], book: &mut Book) -> Result<(), Unreadable> {
+pub(super) fn read_xlsx(bytes: &[u8], archive: &mut Archive<'_>, book: &mut Book) -> Result<(), Unreadable> {
     let mut file = Xlsx::new(Cursor::new(bytes)).map_err(unreadable)?;
-    let plain = Style::default();
+    let (plain, is_unfinished) = (Style::default(), awaits_calculation(archive)?);
     for (_, name) in visible(file.sheets_metadata()) {
         let mut lines = lines(book, &file.merge_cells_by_sheet_name(&name).map_err(unreadable)?);
-        let uncalculated = uncalculated(&mut file, &name).map_err(unreadable)?;
+        let uncalculated = uncalculated(&mut file, &name, is_unfinished).map_err(unreadable)?;
         let mut cells = file.worksheet_cells_reader(&name).map_err(unreadable)?;
         let styles: Vec<Style> = cells.styles().iter().map(style).collect();
         while let Some((cell, style)) = cells.next_cell_with_style_id().map_err(unreadable)? {
@@ -55,12 +55,33 @@ pub(super) fn read_xlsx(bytes: &[u8], book: &mut Book) -> Result<(), Unreadable>
     Ok(())
 }
 
-/// The formulas that have no stored result. This takes a pass of its own: calamine gives either a cell's style or its
-/// formula.
-fn uncalculated(file: &mut Xlsx<Cursor<&[u8]>>, sheet: &str) -> Result<BTreeSet<(u32, u32)>, calamine::XlsxError> {
+/// Whether the workbook asks to be calculated when it is opened, as those written by scripts do (ECMA-376 part 1,
+/// §18.2.2).
+fn awaits_calculation(archive: &mut Archive<'_>) -> Result<bool, Unreadable> {
+    const ENTRY: &str = "xl/workbook.xml";
+    let mut is_set = false;
+    if archive.index_for_name(ENTRY).is_some() {
+        walk(archive, ENTRY, |node| {
+            if let Node::Start("calcPr", tag) = node {
+                is_set = matches!(attribute(tag, "fullCalcOnLoad").as_deref(), Some("1" | "true"));
+            }
+            Ok(())
+        })?;
+    }
+    Ok(is_set)
+}
+
+/// The formulas that have no stored result. In a workbook that `is_unfinished`, 0 is only a placeholder. This takes a
+/// pass of its own: calamine gives either a cell's style or its formula.
+fn uncalculated(
+    file: &mut Xlsx<Cursor<&[u8]>>,
+    sheet: &str,
+    is_unfinished: bool,
+) -> Result<BTreeSet<(u32, u32)>, calamine::XlsxError> {
     let (mut cells, mut found) = (file.worksheet_cells_reader(sheet)?, BTreeSet::new());
     while let Some(cell) = cells.next_cell_with_formula_metadata()? {
-        if cell.formula.is_some() && cell.value == DataRef::Empty {
+        let is_placeholder = is_unfinished && [DataRef::Float(0.0), DataRef::Int(0)].contains(&cell.value);
+        if cell.formula.is_some() && (cell.value == DataRef::Empty || is_placeholder) {
             found.insert(cell.pos);
         }
     }
@@ -110,6 +131,7 @@ pub(super) fn read_xls(bytes: &[u8], book: &mut Book) -> Result<(), Unreadable> 
     let (styles, plain) = (biff::XlsStyles::read(bytes).map_err(unreadable)?, Style::default());
     for (index, name) in visible(file.sheets_metadata()) {
         let mut lines = lines(book, &file.merge_cells_by_sheet_name(&name).map_err(unreadable)?);
+        styles.notes(index).into_iter().try_for_each(|note| note.add_to(book))?;
         let (range, styles) = (file.worksheet_range(&name).map_err(unreadable)?, styles.of_sheet(index));
         let (top, left) = range.start().unwrap_or_default();
         for (row, cells) in (top..).zip(range.rows()) {
@@ -120,77 +142,6 @@ pub(super) fn read_xls(bytes: &[u8], book: &mut Book) -> Result<(), Unreadable> 
         book.add_sheet(&name, lines.finish()?)?;
     }
     Ok(())
-}
-
-/// Collects cell comments and text boxes (ECMA-376 part 1, §18.7 and §20.5).
-pub(super) fn read_comments(archive: &mut Archive<'_>, names: &[String], book: &mut Book) -> Result<(), Unreadable> {
-    let has_text = |name: &&String| {
-        name.ends_with(".xml") && (name.starts_with("xl/comments") || name.starts_with("xl/drawings/drawing"))
-    };
-    for name in names.iter().filter(has_text) {
-        let (mut text, mut is_text) = (String::new(), false);
-        walk(archive, name, |node| {
-            match node {
-                Node::Start(name, _) => is_text = name == "t",
-                Node::Text(piece) if is_text => text.push_str(piece),
-                Node::End("comment" | "p") => book.add_comment(&std::mem::take(&mut text))?,
-                Node::End(_) | Node::Text(_) => is_text = false,
-            }
-            Ok(())
-        })?;
-    }
-    Ok(())
-}
-
-/// Collects page headers and footers (ECMA-376 part 1, §18.3.1.46).
-pub(super) fn read_page_headers(
-    archive: &mut Archive<'_>,
-    names: &[String],
-    book: &mut Book,
-) -> Result<(), Unreadable> {
-    let is_sheet = |name: &&String| name.ends_with(".xml") && name.starts_with("xl/worksheets/");
-    for name in names.iter().filter(is_sheet) {
-        let (mut text, mut is_text) = (String::new(), false);
-        walk(archive, name, |node| {
-            match node {
-                Node::Start(name, _) => is_text = name.ends_with("Header") || name.ends_with("Footer"),
-                Node::Text(piece) if is_text => text.push_str(piece),
-                Node::End(_) if is_text => {
-                    is_text = false;
-                    for section in without_codes(&std::mem::take(&mut text)).lines() {
-                        book.add_comment(section)?;
-                    }
-                }
-                Node::End(_) | Node::Text(_) => {}
-            }
-            Ok(())
-        })?;
-    }
-    Ok(())
-}
-
-/// A page header without its `&` codes for fonts, colours and fields. The left, centre and right section are one line
-/// each.
-fn without_codes(header: &str) -> String {
-    let (mut text, mut rest) = (String::new(), header);
-    while let Some((before, code)) = rest.split_once('&') {
-        text.push_str(&before.replace('\n', " "));
-        let mut signs = code.chars();
-        let (first, after) = (signs.next(), signs.as_str());
-        match first {
-            Some('&') => text.push('&'),
-            Some('L' | 'C' | 'R') => text.push('\n'),
-            Some(_) | None => {}
-        }
-        rest = match first {
-            Some('"') => after.split_once('"').map_or(after, |(_, tail)| tail),
-            Some('K') => after.get(6..).unwrap_or(after),
-            Some('0'..='9') => after.strip_prefix(|sign: char| sign.is_ascii_digit()).unwrap_or(after),
-            Some(_) | None => after,
-        };
-    }
-    text.push_str(&rest.replace('\n', " "));
-    text
 }
 
 /// A cell as its sheet displays it, except that numbers and dates have one notation.
