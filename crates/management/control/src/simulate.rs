@@ -3,7 +3,7 @@
 use crate::ControlPlane;
 use api::Problem;
 use api::{Cdr, CdrFilter};
-use api::{now, show_time, span_ms};
+use api::{now, parse_time, show_time, span_ms};
 use cdr::Column;
 use primitives::clock::Wall;
 use routing::plan::{Made, Tried};
@@ -16,8 +16,6 @@ use trunk::translate;
 /// The number of CDRs read per query for a simulation. The next constant limits the number of queries.
 const PAGE: usize = 10_000;
 const PAGES: usize = 10;
-
-const WEEK_MS: u64 = 7 * 24 * 3_600_000;
 
 /// Recent calls as they were dialled, for simulating a configuration change before it is applied.
 #[derive(Clone, Debug)]
@@ -78,8 +76,7 @@ impl Past {
     }
 
     fn compare(&self, (before, now): (&View, Wall), (after, begun): (&View, Wall)) -> Vec<String> {
-        // Keep the weekday and hour, because routes may be time-dependent.
-        let then = Wall(now.0 + begun.0.saturating_sub(now.0).div_ceil(WEEK_MS) * WEEK_MS);
+        let then = begun.max(now);
         let later = self.quality.later(then.0 - now.0);
         let tables =
             [Tried { view: before, at: now, quality: &self.quality }, Tried { view: after, at: then, quality: &later }];
@@ -99,7 +96,8 @@ fn dialled(record: &Cdr) -> Option<Made> {
     let talked_ms = column("duration_ms").parse().unwrap_or(0);
     // A withheld caller's number appears only in `caller_out`.
     let caller = column(if is_anonymous(column("caller_in")) { "caller_out" } else { "caller_in" }).to_owned();
-    Some(Made { trunk: trunk.to_owned(), caller, called: column("called_in").to_owned(), talked_ms })
+    let started = parse_time(column("started"))?;
+    Some(Made { trunk: trunk.to_owned(), caller, called: column("called_in").to_owned(), started, talked_ms })
 }
 
 /// Normalises the numbers; `None` if the call's trunk no longer exists.
@@ -119,10 +117,22 @@ mod tests {
     #[test]
     fn a_call_is_known_by_its_last_record() {
         let record = |is_final: &str, trunk: &str| {
-            let columns = [("final", is_final), ("ingress_trunk", trunk), ("called_in", "0044"), ("duration_ms", "7")];
+            let columns = [
+                ("final", is_final),
+                ("ingress_trunk", trunk),
+                ("called_in", "0044"),
+                ("duration_ms", "7"),
+                ("started", "1970-01-01T00:00:05.000Z"),
+            ];
             columns.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect::<Cdr>()
         };
-        let call = Made { trunk: "pbx".into(), caller: String::new(), called: "0044".into(), talked_ms: 7 };
+        let call = Made {
+            trunk: "pbx".into(),
+            caller: String::new(),
+            called: "0044".into(),
+            started: Wall(5_000),
+            talked_ms: 7,
+        };
         assert_eq!(dialled(&record("true", "pbx")), Some(call));
         assert_eq!([record("false", "pbx"), record("true", "")].iter().find_map(dialled), None);
     }
@@ -139,16 +149,17 @@ mod tests {
         let change = tables.plan_change(&document, Scope::Declare).expect("it is valid");
         tables.apply(&change).expect("it applies");
         let view = View::build(&tables, 1);
-        let call = Made { trunk: "pbx".into(), caller: String::new(), called: "+442071230000".into(), talked_ms: 1000 };
-        let past = Past { calls: vec![call], quality: Arc::default(), note: None };
         // Calls on a Wednesday at 10:00, and rates that take effect on Sunday, 1 March, at midnight.
         let [wednesday, march] =
             ["2026-02-18T10:00:00Z", "2026-03-01T00:00:00Z"].map(|time| api::parse_time(time).expect("a time"));
+        let called = "+442071230000".into();
+        let call = Made { trunk: "pbx".into(), caller: String::new(), called, started: wednesday, talked_ms: 1000 };
+        let past = Past { calls: vec![call], quality: Arc::default(), note: None };
         let lines = past.compare((&view, wednesday), (&view, march));
         assert_eq!(
             lines[..2],
             [
-                "simulated for 2026-03-04T10:00:00.000Z, when all changes are in effect",
+                "simulated for 2026-03-01T00:00:00.000Z, when all changes are in effect",
                 "of 1 calls 0 would take another route"
             ]
         );

@@ -62,6 +62,9 @@ pub struct View {
     suspended: FxHashSet<Name>,
     screening: Arc<Screening>,
     blocks: Arc<::fraud::Blocks>,
+    /// In a simulation, the start of the past call. It selects time bands and opening hours, but not which rates are in
+    /// effect.
+    pub(crate) replayed_at: Option<Wall>,
 }
 
 /// The prefix that distinguishes an account's limits from trunk names, which cannot contain a colon.
@@ -115,6 +118,7 @@ impl View {
             has_did_blocks: tables.numbers().find(schema::tables::Term::OpenLength).next().is_some(),
             screening: Arc::new(Screening::build(tables)),
             blocks: Arc::default(),
+            replayed_at: None,
         }
     }
 
@@ -145,7 +149,13 @@ impl View {
             has_did_blocks: tables.numbers().find(schema::tables::Term::OpenLength).next().is_some(),
             screening: touched.keep(Kind::Screen, &previous.screening, || Screening::build(tables)),
             blocks: Arc::clone(&previous.blocks),
+            replayed_at: None,
         }
+    }
+
+    /// The time that selects time bands and opening hours for a call that is routed at `at`.
+    pub(crate) fn schedule_time(&self, at: Wall) -> Wall {
+        self.replayed_at.unwrap_or(at)
     }
 
     /// The tables that this view was built from.

@@ -22,6 +22,8 @@ pub struct Made {
     pub called: String,
     /// The normalised caller ID; empty if there was none.
     pub caller: String,
+    /// When the call started, which selects time bands and opening hours.
+    pub started: Wall,
     /// Talk time in milliseconds; 0 if unanswered.
     pub talked_ms: u64,
 }
@@ -31,7 +33,7 @@ pub struct Made {
 pub struct Tried<'t> {
     /// The tables.
     pub view: &'t View,
-    /// The simulated time.
+    /// The simulated time, which selects the rates in effect.
     pub at: Wall,
     /// The trunk quality statistics up to that time.
     pub quality: &'t Quality,
@@ -66,10 +68,11 @@ struct Outcome {
 /// customers would be sold below cost. Trunks that were busy or down at the time are not taken into account.
 #[must_use]
 pub fn replay(tables: [Tried<'_>; 2], calls: impl IntoIterator<Item = Made>) -> Vec<String> {
-    let mut outcome = Outcome::default();
+    let (mut outcome, mut views) = (Outcome::default(), tables.map(|tried| tried.view.clone()));
     for (call, seed) in calls.into_iter().zip(0..) {
+        views.iter_mut().for_each(|view| view.replayed_at = Some(call.started));
         // Each call has its own seed for weighted trunks, the same for both tables.
-        outcome.count(tables.map(|tried| way(tried, &call, seed)));
+        outcome.count([0, 1].map(|side| way(Tried { view: &views[side], ..tables[side] }, &call, seed)));
     }
     outcome.lines()
 }

@@ -126,7 +126,7 @@ impl View {
             return CallClass::default();
         }
         let jurisdiction = self.jurisdiction(caller, called);
-        CallClass { origins: self.origins(caller), jurisdiction, bands: self.classes.bands_at(at) }
+        CallClass { origins: self.origins(caller), jurisdiction, bands: self.classes.bands_at(self.schedule_time(at)) }
     }
 
     /// The jurisdiction of a call to the rated digits `called`; `None` outside North America.

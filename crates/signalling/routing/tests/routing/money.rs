@@ -342,7 +342,13 @@ fn the_best_of_late_comes_first_and_what_fails_rests() {
 
     // A change of the tables is tried by what is known, too.
     let priorities = self::view("order = \"priority\"");
-    let call = Made { trunk: "pbx".into(), caller: String::new(), called: "+442012345678".into(), talked_ms: 60_000 };
+    let call = Made {
+        trunk: "pbx".into(),
+        caller: String::new(),
+        called: "+442012345678".into(),
+        started: MARCH,
+        talked_ms: 60_000,
+    };
     let tried = |view, quality| Tried { view, at: MARCH, quality };
     let outcome = |quality| replay([tried(&priorities, quality), tried(&view, quality)], [call.clone()]);
     assert_eq!(outcome(&quality)[1], "1 via trunk beta instead of trunk alpha");
@@ -351,8 +357,13 @@ fn the_best_of_late_comes_first_and_what_fails_rests() {
 
 #[test]
 fn calls_that_were_made_show_what_a_change_would_do() {
-    let made =
-        |called: &str| Made { trunk: "pbx".into(), caller: String::new(), called: called.into(), talked_ms: 60_000 };
+    let made = |called: &str| Made {
+        trunk: "pbx".into(),
+        caller: String::new(),
+        called: called.into(),
+        started: MARCH,
+        talked_ms: 60_000,
+    };
     let calls = || ["+442012345678", "+442012345679", "+33123456789", "+4930123456"].map(made);
     let (before, after) = (view("order = \"priority\""), view("order = \"cost\"\nmargin = \"0\""));
     let quality = Quality::default();
@@ -393,8 +404,13 @@ fn calls_that_are_replayed_share_trunks_by_their_weights() {
                 .replace("[\"alpha\", \"beta\", \"trader-out\", \"flat\"]", &trunks),
         )
     };
-    let made =
-        |_| Made { trunk: "pbx".into(), caller: String::new(), called: "+442012345678".into(), talked_ms: 60_000 };
+    let made = |_| Made {
+        trunk: "pbx".into(),
+        caller: String::new(),
+        called: "+442012345678".into(),
+        started: MARCH,
+        talked_ms: 60_000,
+    };
     let quality = Quality::default();
     let outcome = |after: [u32; 2]| {
         let views = [shared([1, 0]), shared(after)];

@@ -258,9 +258,27 @@ fn warnings_and_replay_see_a_loss_on_one_origin() {
     let changes = lines.collect::<Vec<_>>().join("\n");
     assert!(changes.contains("that fall: 1 (43)") && changes.contains("account acme"), "{changes}");
     let quality = Quality::default();
-    let made =
-        |caller: &str| Made { trunk: "pbx".into(), called: VIENNA.into(), caller: caller.into(), talked_ms: 60_000 };
+    let made = |caller: &str| Made {
+        trunk: "pbx".into(),
+        called: VIENNA.into(),
+        caller: caller.into(),
+        started: at,
+        talked_ms: 60_000,
+    };
     let lines = replay([&before, &after].map(|view| Tried { view, at, quality: &quality }), [FRANCE, GHANA].map(made));
+    assert!(lines.concat().contains("calls sold below cost: 1, with a total loss of 0.005 EUR"), "{lines:?}");
+}
+
+#[test]
+fn replay_prices_each_call_in_the_band_of_its_start() {
+    let (before, after) = (view_of(TABLES), view_of(&TABLES.replace("\"0.07\", band", "\"0.005\", band")));
+    let (quality, at) = (Quality::default(), date(MONDAY).expect("a time"));
+    let made = |started: &str| {
+        let started = date(started).expect("a time");
+        Made { trunk: "pbx".into(), called: "+442071230000".into(), caller: FRANCE.into(), started, talked_ms: 60_000 }
+    };
+    let calls = ["2027-01-04T02:00:00Z", "2027-01-04T11:00:00Z"].map(made);
+    let lines = replay([&before, &after].map(|view| Tried { view, at, quality: &quality }), calls);
     assert!(lines.concat().contains("calls sold below cost: 1, with a total loss of 0.005 EUR"), "{lines:?}");
 }
 

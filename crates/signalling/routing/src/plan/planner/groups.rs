@@ -148,8 +148,8 @@ impl Planner<'_> {
         led: Led<'_>,
     ) -> Option<Result<(), Refusal>> {
         let opening = opening?;
-        let to = opening.closed_at(self.query.at)?;
-        let at = self.query.at;
+        let at = self.view.schedule_time(self.query.at);
+        let to = opening.closed_at(at)?;
         let why = || match opening.holiday_at(at) {
             Some(holiday) => format!("closed: holiday {holiday}"),
             None => format!("closed: open {}", opening.hours),

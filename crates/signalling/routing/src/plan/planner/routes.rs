@@ -8,6 +8,7 @@ use crate::plan::trade::{Buyer, NotSold, Trade};
 use crate::plan::{BillTo, Origin, Query, Refusal, gate, openings};
 use crate::quality::{Standing, destination, explores};
 use crate::view::PlanIndex;
+use primitives::clock::Wall;
 use rust_decimal::Decimal;
 use schema::digits::Prefix;
 use schema::tables::Opening;
@@ -73,7 +74,7 @@ impl<'a> Planner<'a> {
             }
             let has_origins = openings.iter().any(|opening| opening.origin.is_some());
             let origins = if has_origins { self.view.origins(self.caller.network()) } else { &[] };
-            let open = openings.iter().filter(|opening| is_open(opening, self.query));
+            let open = openings.iter().filter(|opening| is_open(opening, self.view.schedule_time(self.query.at)));
             let Some(opening) = openings::closest(open, origins) else {
                 self.note(false, || {
                     (format!("route {prefix:?}"), format!("plan {plan}"), openings::conditions(openings))
@@ -319,6 +320,6 @@ fn words(trunk: &str, standing: &Standing) -> String {
     }
 }
 
-fn is_open(opening: &Opening, query: &Query<'_>) -> bool {
-    opening.hours.as_ref().is_none_or(|hours| hours.open_at(query.at))
+fn is_open(opening: &Opening, at: Wall) -> bool {
+    opening.hours.as_ref().is_none_or(|hours| hours.open_at(at))
 }
