@@ -252,6 +252,27 @@ fn a_web_hook_is_called_while_a_long_call_spends_the_money() {
     assert!(billing.accept().is_err(), "once is enough");
 }
 
+#[test]
+fn a_warn_url_that_does_not_respond_delays_no_other() {
+    let lab = Lab::shared();
+    let billing = TcpListener::bind((lab.host(BILLING), 0)).expect("the lab's addresses are free");
+    billing.set_nonblocking(true).expect("a socket can be asked without waiting");
+    let url = format!("http://{}/low", billing.local_addr().expect("it is bound"));
+    let account = |number| {
+        format!(
+            "[[account]]\nname = 'low{number}'\ncurrency = 'EUR'\nbilling = 'prepaid'\n\
+             balance = '1.00'\nwarn_below = '5.00'\nwarn_url = '{url}'\n"
+        )
+    };
+    let _node = node_with(&lab, &format!("{PRICES}\n{}", String::from_iter((0..12).map(account))));
+    let mut requests = Vec::new();
+    // One at a time, their timeouts would take a minute.
+    wait_until("all are called", Duration::from_secs(30), || {
+        requests.extend(billing.accept().ok());
+        requests.len() == 12
+    });
+}
+
 #[track_caller]
 fn run_cli(node: &Node<'_>, words: &[&str], status: i32, parts: &[&str]) {
     let (code, output) = node.cli(words);

@@ -5,6 +5,7 @@ use crate::live::Control;
 use crate::sample::{MEASURED, units};
 use api::show_time;
 use events::Event;
+use futures_util::{StreamExt as _, stream};
 use ledger::credit::{Book, Calendar, Money};
 use ledger::{Change, shown};
 use raft_store::Handle;
@@ -24,6 +25,8 @@ const LOOK: Duration = Duration::from_secs(5);
 const SURE: Duration = Duration::from_secs(15);
 /// Timeout of a request to `warn_url`.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// The most such requests at a time. Each occupies a thread.
+const CONCURRENT: usize = 32;
 /// The delay before a failed low-balance alert is sent again.
 const AGAIN: Duration = Duration::from_secs(60);
 
@@ -71,6 +74,26 @@ struct Watched {
     alerted: Option<Money>,
 }
 
+/// An account that has fallen below a threshold, or has recovered.
+struct Alert {
+    account: Arc<Account>,
+    below: Option<Money>,
+    /// The unsigned request for `warn_url`, once the event is stored.
+    payload: Option<Value>,
+    /// The first failure.
+    result: Result<(), String>,
+}
+
+impl Alert {
+    async fn post(mut self) -> Self {
+        if let Some((url, payload)) = self.account.warn_url.as_ref().zip(self.payload.take()) {
+            let posted = tokio::time::timeout(TIMEOUT, events::Client::new(url).post(payload.to_string())).await;
+            self.result = self.result.and(posted.unwrap_or_else(|error| Err(error.to_string())));
+        }
+        self
+    }
+}
+
 /// The state of low-balance alerts.
 #[derive(Default)]
 struct Warnings {
@@ -94,6 +117,7 @@ impl Warnings {
         // Read after the ledger, so that a call ending in between is missed rather than counted twice.
         let unbilled = control.unbilled(&names).await.costs;
         self.failed.retain(|_, at| at.elapsed() < AGAIN);
+        let mut due = Vec::new();
         for Watched { account, balance, paid, threshold, alerted: warning } in watched {
             let left = balance - unbilled.get(&account.name).copied().unwrap_or_default();
             let below = threshold.filter(|threshold| left < *threshold);
@@ -105,30 +129,39 @@ impl Warnings {
             }
             // Without a payment or a table change, an account cannot fall below its threshold a second time.
             let occurrence = format!("{} {}", paid.0, tables.revision());
-            if let Some(below) = below
-                && let Err(error) = self.alert(tables, control, &account, &occurrence, low(&account, left, below)).await
-            {
-                tracing::warn!(account = &*account.name, %error, "ledger: failed to send a low-balance warning; retrying");
-                self.failed.insert(account.name.clone(), Instant::now());
-                continue;
+            let mut alert = Alert { account, below, payload: None, result: Ok(()) };
+            if let Some(below) = below {
+                let data = low(&alert.account, left, below);
+                alert.result = self.publish(tables, control, &mut alert, &occurrence, data).await;
             }
-            let warning = Change::Warned { account: account.name.clone(), below };
-            if let Err(error) = tables.change_ledger(warning).await {
-                tracing::debug!(%error, "ledger: failed to record that a low-balance warning was sent; retrying");
-                // Otherwise every check would repeat the alert.
-                self.failed.insert(account.name.clone(), Instant::now());
-                continue;
-            }
-            self.published.remove(&account.name);
+            due.push(alert);
+        }
+        let mut posted = stream::iter(due).map(Alert::post).buffer_unordered(CONCURRENT);
+        while let Some(alert) = posted.next().await {
+            self.record(tables, alert).await;
         }
     }
 
-    /// Publishes `balance.low`, queues the mail, and then posts to `warn_url`, which has its own unsigned payload.
-    async fn alert(
+    /// Records a delivered alert or a recovery in the ledger. Anything else is retried later.
+    async fn record(&mut self, tables: &Handle, Alert { account, below, result, .. }: Alert) {
+        if let Err(error) = result {
+            tracing::warn!(account = &*account.name, %error, "ledger: failed to send a low-balance warning; retrying");
+        } else if let Err(error) = tables.change_ledger(Change::Warned { account: account.name.clone(), below }).await {
+            tracing::debug!(%error, "ledger: failed to record that a low-balance warning was sent; retrying");
+        } else {
+            self.published.remove(&account.name);
+            return;
+        }
+        // Otherwise every check would repeat the alert.
+        self.failed.insert(account.name.clone(), Instant::now());
+    }
+
+    /// Publishes `balance.low`, prepares the payload for `warn_url`, and queues the mail.
+    async fn publish(
         &mut self,
         tables: &Handle,
         control: &Control,
-        account: &Account,
+        Alert { account, payload, .. }: &mut Alert,
         occurrence: &str,
         mut data: Value,
     ) -> Result<(), String> {
@@ -147,10 +180,8 @@ impl Warnings {
         let mailed = crate::mail::warn_of_low_balance(tables, account, occurrence, amounts)
             .await
             .map_err(|error| error.to_string());
-        let Some(url) = &account.warn_url else { return mailed };
         (data["event"], data["at"]) = (json!("balance_below"), json!(at));
-        let client = events::Client::new(url);
-        tokio::time::timeout(TIMEOUT, client.post(data.to_string())).await.map_err(|error| error.to_string())??;
+        *payload = Some(data);
         mailed
     }
 
