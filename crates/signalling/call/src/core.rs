@@ -19,6 +19,7 @@ pub(crate) mod recovery;
 pub(crate) mod reliability;
 mod request;
 pub(crate) mod requester;
+pub(crate) mod reroute;
 pub(crate) mod resources;
 pub(crate) mod rng;
 pub(crate) mod sip_i;

@@ -103,9 +103,9 @@ pub(crate) struct AckCheck {
 
 impl AckCheck {
     /// Starts waiting for the caller's ACK after the 2xx was sent. `None` if the call was not taken over.
-    pub(crate) fn begin(core: &Core, env: &Env<'_>, is_late_offer: bool) -> Option<Box<Self>> {
+    pub(crate) fn begin(core: &Core, env: &Env<'_>, is_late_offer: bool) -> Option<Self> {
         let at = Some(env.now.mono + if is_late_offer { UNACKNOWLEDGED } else { ACK_GRACE });
-        (core.takeovers > 0).then(|| Box::new(Self { at, question: None, is_late_offer }))
+        (core.takeovers > 0).then_some(Self { at, question: None, is_late_offer })
     }
 
     pub(crate) const fn poll_timeout(&self) -> Option<Instant> {

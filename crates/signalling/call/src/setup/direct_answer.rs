@@ -5,11 +5,11 @@
 
 use crate::context::Env;
 use crate::core::Core;
+use crate::core::reroute::way_back;
 use crate::core::transactions::Answer;
 use crate::dialog::ack;
 use crate::effect::MediaSide;
 use crate::setup::final_response;
-use crate::takeover::undo::way_back;
 use primitives::clock::Instant;
 use sip::transaction::AnswerRetransmit;
 use sip::{Flow, Message, Name};
@@ -29,14 +29,14 @@ pub(crate) struct DirectAnswer {
 
 impl DirectAnswer {
     /// Starts waiting for the ACK. `None` if the INVITE was not forwarded, or this node cannot reach the caller.
-    pub(crate) fn begin(core: &Core, env: &Env<'_>) -> Option<Box<Self>> {
+    pub(crate) fn begin(core: &Core, env: &Env<'_>) -> Option<Self> {
         let leg = core.leg(MediaSide::A).filter(|leg| leg.flow.edge != 0 && !leg.flow.is_between_calls())?;
         let locals = env.locals.for_trunk(core.trunk_at(MediaSide::A).map(|trunk| &**trunk));
         if locals.sip.is_empty() {
             return None;
         }
         let flow = leg.direct_flow(&locals, core.is_certified(MediaSide::A))?;
-        Some(Box::new(Self { at: Some(env.now.mono + DELAY), flow }))
+        Some(Self { at: Some(env.now.mono + DELAY), flow })
     }
 
     pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
@@ -68,7 +68,10 @@ impl DirectAnswer {
 
     /// Moves the caller's leg to this node if its ACK is for the copy. Returns whether it is.
     pub(crate) fn on_ack(&self, core: &mut Core, env: &Env<'_>, ack: &Message) -> bool {
-        let is_direct = self.at.is_none() && ack::is_for_contact(core, env, ack, &self.flow);
+        // If both nodes have the same Contact, the ACK does not show that this node reaches the caller.
+        let is_direct = self.at.is_none()
+            && ack::is_for_contact(core, env, ack, &self.flow)
+            && !ack::is_for_this_node(core, env, ack);
         if is_direct {
             core.paths[0].leg_mut(MediaSide::A).flow = self.flow;
         }

@@ -27,8 +27,14 @@ pub(crate) struct Answering {
     /// The number of egress channels held when the answer was checkpointed. If it has changed by the time of the ACK, a
     /// full checkpoint is needed.
     channels: usize,
-    doubt: Option<Box<AckCheck>>,
-    direct: Option<Box<DirectAnswer>>,
+    fallbacks: Option<Box<Fallbacks>>,
+}
+
+/// What is done if the ACK is late. Few calls need either.
+#[derive(Clone, Copy, Debug, Default)]
+struct Fallbacks {
+    doubt: Option<AckCheck>,
+    direct: Option<DirectAnswer>,
 }
 
 impl Answering {
@@ -83,21 +89,24 @@ impl Answering {
             return Ok(State::Connected(call));
         }
         let (doubt, direct) = (AckCheck::begin(core, env, late.is_some()), DirectAnswer::begin(core, env));
-        Ok(State::Answering(Self { call, channels: core.resources.acquired_targets().len(), doubt, direct }))
+        let fallbacks = (doubt.is_some() || direct.is_some()).then(|| Box::new(Fallbacks { doubt, direct }));
+        Ok(State::Answering(Self { call, channels: core.resources.acquired_targets().len(), fallbacks }))
     }
 
     pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
-        let doubt = self.doubt.as_deref().and_then(AckCheck::poll_timeout);
-        let direct = self.direct.as_deref().and_then(DirectAnswer::poll_timeout);
+        let doubt = self.fallbacks.as_ref().and_then(|it| it.doubt.as_ref()?.poll_timeout());
+        let direct = self.fallbacks.as_ref().and_then(|it| it.direct.as_ref()?.poll_timeout());
         doubt.into_iter().chain(direct).chain(self.call.poll_timeout(core)).min()
     }
 
     #[allow(clippy::wildcard_enum_match_arm, reason = "whatever else happens, happens as in a connected call")]
     pub(super) fn on_event(mut self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        if let (Event::Timer, Some(direct)) = (&event, &mut self.direct) {
+        let mut none = Fallbacks::default();
+        let Fallbacks { doubt, direct } = self.fallbacks.as_deref_mut().unwrap_or(&mut none);
+        if let (Event::Timer, Some(direct)) = (&event, direct.as_mut()) {
             direct.on_timer(core, env);
         }
-        if let (Event::Timer, Some(doubt)) = (&event, &mut self.doubt)
+        if let (Event::Timer, Some(doubt)) = (&event, doubt.as_mut())
             && doubt.on_timer(core, env)
         {
             core.must_move_caller = true;
@@ -105,9 +114,9 @@ impl Answering {
         }
         match event {
             Event::Acknowledged { side: MediaSide::A, late, message } => {
-                let is_direct = self.direct.is_some_and(|direct| direct.on_ack(core, env, &message));
+                let is_direct = direct.is_some_and(|direct| direct.on_ack(core, env, &message));
                 core.must_move_caller =
-                    self.doubt.is_some() && late.is_none() && !ack::is_for_this_node(core, env, &message);
+                    doubt.is_some() && late.is_none() && !ack::is_for_this_node(core, env, &message);
                 // A full checkpoint is needed if more changed than the ACK: a deferred request proceeds now, the
                 // caller has moved or is re-invited, the recording or a prompt starts, or an earlier attempt's channel
                 // was released meanwhile.
@@ -130,7 +139,7 @@ impl Answering {
                 Clearing::release(core, env, &self.call, None, &ending, ByeReason::Unspecified)
             }
             Event::Response { about, message }
-                if self.doubt.as_ref().is_some_and(|doubt| doubt.is_confirmed(about.client, message.code())) =>
+                if doubt.is_some_and(|doubt| doubt.is_confirmed(about.client, message.code())) =>
             {
                 // The caller does not know the call, so expect no ACK and send no BYE.
                 core.tx.answers.clear();

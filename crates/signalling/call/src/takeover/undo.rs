@@ -1,10 +1,11 @@
 //! Rolls back operations that were in progress at the checkpoint: outstanding INVITEs and transfers.
 
-use crate::context::{Env, Locals};
+use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Signature;
 use crate::core::event::Event;
 use crate::core::large::Transports;
+use crate::core::reroute::{moved, way_back};
 use crate::core::transactions::{Cancelling, Client, Purpose};
 use crate::dialog::{abandoned_invite, replaces};
 use crate::effect::SIDES;
@@ -18,7 +19,6 @@ use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::{Builder, Flow, Message, Method};
 use smallvec::SmallVec;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// The operations that were in progress at the checkpoint, which a restored call must roll back or restart.
@@ -126,25 +126,6 @@ pub(crate) fn recall(core: &mut Core, env: &Env<'_>, out: Out, place: Restored, 
     if place == Restored::Elsewhere {
         abandoned_invite::send_cancel(core, env, id, None);
     }
-}
-
-/// Returns a flow to the same remote address from a listener of this node. A flow through another node's socket, or
-/// between two calls, is returned unchanged.
-pub(crate) fn moved(flow: Flow, locals: &Locals) -> Flow {
-    if flow.edge != 0 || flow.is_between_calls() { flow } else { locals.flow_like(&flow, flow.remote) }
-}
-
-/// The flow for responses to an INVITE after a takeover. If its connection is gone, a new one is opened to
-/// its source address, at the port in its Via (RFC 3261 §18.2.2).
-pub(crate) fn way_back(env: &Env<'_>, flow: Flow, invite: &Message) -> Flow {
-    let mut flow = moved(flow, env.locals);
-    if flow.transport.is_reliable()
-        && flow.edge == 0
-        && let Some(via) = invite.top_via()
-    {
-        flow.remote = SocketAddr::new(flow.remote.ip(), via.port.unwrap_or(flow.transport.default_port()));
-    }
-    flow
 }
 
 impl WaitingCall {

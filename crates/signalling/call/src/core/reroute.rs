@@ -1,0 +1,24 @@
+//! Flows from this node that take the place of another node's.
+
+use crate::context::{Env, Locals};
+use sip::{Flow, Message};
+use std::net::SocketAddr;
+
+/// Returns a flow to the same remote address from a listener of this node. A flow through another node's socket, or
+/// between two calls, is returned unchanged.
+pub(crate) fn moved(flow: Flow, locals: &Locals) -> Flow {
+    if flow.edge != 0 || flow.is_between_calls() { flow } else { locals.flow_like(&flow, flow.remote) }
+}
+
+/// The flow for responses to an INVITE that another node received. If its connection is gone, a new one is opened to
+/// its source address, at the port in its Via (RFC 3261 §18.2.2).
+pub(crate) fn way_back(env: &Env<'_>, flow: Flow, invite: &Message) -> Flow {
+    let mut flow = moved(flow, env.locals);
+    if flow.transport.is_reliable()
+        && flow.edge == 0
+        && let Some(via) = invite.top_via()
+    {
+        flow.remote = SocketAddr::new(flow.remote.ip(), via.port.unwrap_or(flow.transport.default_port()));
+    }
+    flow
+}
