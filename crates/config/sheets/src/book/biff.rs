@@ -1,7 +1,6 @@
 //! Cell formats and notes of the binary Excel formats, which calamine does not expose.
 
 use super::format::{NumberFormat, Style};
-use super::notes::Note;
 use super::{Archive, unreadable};
 use crate::Unreadable;
 use std::collections::BTreeMap;
@@ -32,6 +31,14 @@ const BRT_BEGIN_HEADER_FOOTER: usize = 479;
 const BRT_BEGIN_CELL_XFS: usize = 617;
 const BRT_END_CELL_XFS: usize = 618;
 const BRT_COMMENT_TEXT: usize = 637;
+
+/// A text outside the grid of a binary workbook.
+pub(super) enum Note {
+    /// A cell comment or text box.
+    Plain(String),
+    /// A page header or footer, with Excel's `&` codes.
+    Margin(String),
+}
 
 /// The little-endian number at `offset`, or 0 past the end.
 fn short(data: &[u8], offset: usize) -> u16 {

@@ -1,17 +1,10 @@
 //! Text outside the grid, where carriers put terms: cell comments, text boxes, page headers and footers.
 
+use super::biff::{self, Note};
 use super::xml::{Node, walk};
-use super::{Archive, Book, biff, damaged, unreadable};
+use super::{Archive, Book, damaged, unreadable};
 use crate::Unreadable;
 use std::io::Read as _;
-
-/// A text outside the grid of a binary workbook.
-pub(super) enum Note {
-    /// A cell comment or text box.
-    Plain(String),
-    /// A page header or footer, with Excel's `&` codes.
-    Margin(String),
-}
 
 impl Note {
     pub(super) fn add_to(self, book: &mut Book) -> Result<(), Unreadable> {
