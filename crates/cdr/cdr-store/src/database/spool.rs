@@ -1,7 +1,6 @@
 //! Holds the rows of a segment while it is sealed, in two large allocations.
 //!
-//! Those go back to the kernel afterwards. One allocation per row would expand the heap by megabytes, and long-lived
-//! blocks of other threads would gradually pin those pages.
+//! The allocator can map blocks of that size separately, and return them to the kernel afterwards.
 
 use crate::error::{Result, damaged};
 use cdr::{COUNT, Cdr};
