@@ -2,7 +2,6 @@
 
 mod append;
 mod retention;
-mod spool;
 
 use crate::day::{Day, State, day_of, key};
 use crate::engine::{Change, Engine, Memory};

@@ -34,36 +34,32 @@ fn read(day: &Day<'_>, cube: usize, slot: u64) -> Result<Vec<(Key, Measures)>> {
     day.get(&rollup_key(cube, slot))?.map_or(Ok(Vec::new()), |bytes| cube::decode(&bytes))
 }
 
-/// The sums of a new segment, by cube and slot.
-#[derive(Default)]
-pub(crate) struct Sums([BTreeMap<u64, BTreeMap<Key, Measures>>; CUBES.len()]);
-
-impl Sums {
-    pub(crate) fn add(&mut self, day: &Day<'_>, row: &Cdr) {
-        let quarter = (row.ended().0 - day.span.start.0) / QUARTER_MS;
-        for fact in Fact::of(row) {
-            for (slots, dimensions) in self.0.iter_mut().zip(CUBES) {
-                *slots.entry(quarter).or_default().entry(fact.key.project(dimensions)).or_default() += fact.measures;
+/// Adds the rows of a new segment to the day's rollups.
+pub(crate) fn add(day: &Day<'_>, rows: &[(u16, Cdr)], batch: &mut Batch) -> Result<()> {
+    let facts: Vec<(u64, Fact)> = rows
+        .iter()
+        .flat_map(|(_, row)| {
+            let quarter = (row.ended().0 - day.span.start.0) / QUARTER_MS;
+            Fact::of(row).into_iter().map(move |fact| (quarter, fact))
+        })
+        .collect();
+    for (cube, dimensions) in CUBES.into_iter().enumerate() {
+        let mut slots: BTreeMap<u64, BTreeMap<Key, Measures>> = BTreeMap::new();
+        for (quarter, fact) in &facts {
+            *slots.entry(*quarter).or_default().entry(fact.key.project(dimensions)).or_default() += fact.measures;
+        }
+        let mut whole: BTreeMap<Key, Measures> = BTreeMap::new();
+        for (key, measures) in slots.values().flatten() {
+            *whole.entry(key.clone()).or_default() += *measures;
+        }
+        for (slot, mut sums) in slots.into_iter().chain([(QUARTERS, whole)]) {
+            for (key, measures) in read(day, cube, slot)? {
+                *sums.entry(key).or_default() += measures;
             }
+            batch.push(Change::Put(rollup_key(cube, slot), cube::encode(sums.into_iter().collect())?));
         }
     }
-
-    /// Adds them to the day's rollups.
-    pub(crate) fn write(self, day: &Day<'_>, batch: &mut Batch) -> Result<()> {
-        for (cube, slots) in self.0.into_iter().enumerate() {
-            let mut whole: BTreeMap<Key, Measures> = BTreeMap::new();
-            for (key, measures) in slots.values().flatten() {
-                *whole.entry(key.clone()).or_default() += *measures;
-            }
-            for (slot, mut sums) in slots.into_iter().chain([(QUARTERS, whole)]) {
-                for (key, measures) in read(day, cube, slot)? {
-                    *sums.entry(key).or_default() += measures;
-                }
-                batch.push(Change::Put(rollup_key(cube, slot), cube::encode(sums.into_iter().collect())?));
-            }
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 /// Whether the query needs all of a span, and does not split it into periods.

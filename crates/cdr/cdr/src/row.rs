@@ -41,12 +41,6 @@ impl Cdr {
         (start == text.len()).then(|| Self { text: text.to_owned(), ends })
     }
 
-    /// The joined values and the offset at which each ends, as [`Self::from_joined`] takes them.
-    #[must_use]
-    pub fn joined(&self) -> (&str, &[u32; COUNT]) {
-        (&self.text, &self.ends)
-    }
-
     /// Builds a row from values by column name.
     #[must_use]
     pub fn from_map(values: &BTreeMap<String, String>) -> Self {

@@ -1,7 +1,6 @@
 //! Appends rows to their days, and seals full tails into segments.
 
 use super::Database;
-use super::spool::Spool;
 use crate::day::{BLOCK_ROWS, SEGMENT_BLOCKS, SEGMENT_ROWS, STATE_KEY, Segment, State};
 use crate::day::{bucket_key, day_of, id_key, key, posting};
 use crate::engine::{Batch, Change};
@@ -9,7 +8,6 @@ use crate::error::{Result, damaged, failed};
 use crate::term::Term;
 use crate::{block, rollup};
 use cdr::{Cdr, Column};
-use primitives::clock::Wall;
 use rand::{Rng as _, SeedableRng as _};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
@@ -77,30 +75,26 @@ impl Database {
     pub(super) fn seal(&self, number: u64) -> Result<()> {
         let _bulk = store_memory::bulk::enter();
         let Some(day) = self.day(number)?.filter(|day| day.state.rows > day.state.sealed) else { return Ok(()) };
-        let (mut state, mut batch, mut tail) = (day.state, Batch::default(), Spool::default());
-        let (mut sums, mut times) = (rollup::Sums::default(), None::<(Wall, Wall)>);
+        let (mut state, mut batch, mut tail) = (day.state, Batch::default(), Vec::new());
         day.tail_batches(0, |key, rows| {
             batch.push(Change::Delete(key.to_vec()));
-            for row in &rows {
-                let ended = row.ended();
-                let (earliest, latest) = times.unwrap_or((ended, ended));
-                times = Some((earliest.min(ended), latest.max(ended)));
-                sums.add(&day, row);
-                tail.push(row)?;
-            }
+            tail.extend(rows);
             Ok(())
         })?;
-        let (earliest, latest) = times.ok_or_else(damaged)?;
+        let times: Vec<_> = tail.iter().map(Cdr::ended).collect();
+        let (earliest, latest) = times.iter().min().zip(times.iter().max()).ok_or_else(damaged)?;
+        let mut rows: Vec<(u16, Cdr)> = (0..).zip(tail).collect();
+        rows.sort_by(|(_, one), (_, other)| one.customer().cmp(other.customer()));
         let (mut postings, mut blocks) = (Postings::default(), 0);
-        for offsets in tail.by_customer().chunks(BLOCK_ROWS) {
-            let (block, rows) = (state.segments * SEGMENT_BLOCKS + blocks, tail.rows(offsets)?);
-            batch.push(Change::Put(key(b'b', block), block::encode(&rows)?));
-            postings.add(block, &rows);
+        for rows in rows.chunks(BLOCK_ROWS) {
+            let block = state.segments * SEGMENT_BLOCKS + blocks;
+            batch.push(Change::Put(key(b'b', block), block::encode(rows)?));
+            postings.add(block, rows);
             blocks += 1;
         }
         postings.write(state.index, &mut batch);
-        sums.write(&day, &mut batch)?;
-        let segment = Segment { first: state.sealed, blocks, earliest, latest };
+        rollup::add(&day, &rows, &mut batch)?;
+        let segment = Segment { first: state.sealed, blocks, earliest: *earliest, latest: *latest };
         batch.push(Change::Put(key(b's', state.segments), serde_json::to_vec(&segment).map_err(failed)?));
         (state.sealed, state.segments) = (state.rows, state.segments + 1);
         self.commit(number, state, batch)
