@@ -1,10 +1,10 @@
 //! Cell formats and notes of the binary Excel formats, which calamine does not expose.
 
 use super::format::{NumberFormat, Style};
-use super::{Archive, unreadable};
+use super::{Archive, Book, unreadable};
 use crate::Unreadable;
 use std::collections::BTreeMap;
-use std::io::{self, Cursor, Read as _};
+use std::io::{self, BufRead, BufReader, Cursor, Read as _};
 
 // Record types of [MS-XLS] 2.3.
 const FORMULA: u16 = 0x0006;
@@ -25,12 +25,12 @@ const FORMAT: u16 = 0x041e;
 const BOF: u16 = 0x0809;
 
 // Record types of [MS-XLSB] 2.3.
-const BRT_FMT: usize = 44;
-const BRT_XF: usize = 47;
-const BRT_BEGIN_HEADER_FOOTER: usize = 479;
-const BRT_BEGIN_CELL_XFS: usize = 617;
-const BRT_END_CELL_XFS: usize = 618;
-const BRT_COMMENT_TEXT: usize = 637;
+const BRT_FMT: u64 = 44;
+const BRT_XF: u64 = 47;
+const BRT_BEGIN_HEADER_FOOTER: u64 = 479;
+const BRT_BEGIN_CELL_XFS: u64 = 617;
+const BRT_END_CELL_XFS: u64 = 618;
+const BRT_COMMENT_TEXT: u64 = 637;
 
 /// A text outside the grid of a binary workbook.
 pub(super) enum Note {
@@ -157,48 +157,46 @@ impl XlsStyles {
 
 /// Whether a cell format of an XLSB file changes what a number means.
 pub(super) fn xlsb_has_units(archive: &mut Archive<'_>) -> Result<bool, Unreadable> {
-    let Ok(mut entry) = archive.by_name("xl/styles.bin") else { return Ok(false) };
-    let mut bytes = Vec::new();
-    entry.read_to_end(&mut bytes).map_err(unreadable)?;
-    Ok(has_units(&bytes))
+    let Ok(entry) = archive.by_name("xl/styles.bin") else { return Ok(false) };
+    has_units(BufReader::new(entry)).map_err(unreadable)
 }
 
-fn has_units(mut styles: &[u8]) -> bool {
+fn has_units(mut styles: impl BufRead) -> io::Result<bool> {
     let (mut codes, mut is_cell_format) = (BTreeMap::new(), false);
-    while let Some((kind, data)) = xlsb_record(&mut styles) {
+    while let Some((kind, data)) = xlsb_record(&mut styles, &[BRT_FMT, BRT_BEGIN_CELL_XFS, BRT_END_CELL_XFS, BRT_XF])? {
         match kind {
-            BRT_FMT => drop(codes.insert(short(data, 0), utf16(data.get(6..).unwrap_or_default()))),
+            BRT_FMT => drop(codes.insert(short(&data, 0), utf16(data.get(6..).unwrap_or_default()))),
             BRT_BEGIN_CELL_XFS | BRT_END_CELL_XFS => is_cell_format = kind == BRT_BEGIN_CELL_XFS,
             BRT_XF if is_cell_format => {
-                let id = short(data, 2);
+                let id = short(&data, 2);
                 let format =
                     codes.get(&id).map_or_else(|| NumberFormat::builtin(id.into()), |code| NumberFormat::of_code(code));
                 let shown = format.show(1.0);
                 // The letters of a date format are not a unit.
                 let is_date = ["yy", "mm"].iter().any(|letters| shown.to_lowercase().contains(letters));
                 if shown != "1" && !is_date {
-                    return true;
+                    return Ok(true);
                 }
             }
             _ => {}
         }
     }
-    false
+    Ok(false)
 }
 
-/// The comments, page headers and footers in a part of an XLSB file.
-pub(super) fn xlsb_notes(mut part: &[u8]) -> Vec<Note> {
-    let mut notes = Vec::new();
-    while let Some((kind, data)) = xlsb_record(&mut part) {
+/// Adds the comments, page headers and footers in a part of an XLSB file to `book`.
+pub(super) fn read_xlsb_notes(mut part: impl BufRead, book: &mut Book) -> Result<(), Unreadable> {
+    const NOTES: &[u64] = &[BRT_BEGIN_HEADER_FOOTER, BRT_COMMENT_TEXT];
+    while let Some((kind, data)) = xlsb_record(&mut part, NOTES).map_err(unreadable)? {
         // Flags precede the strings.
         if kind == BRT_BEGIN_HEADER_FOOTER {
             let mut strings = data.get(2..).unwrap_or_default();
-            notes.extend(std::iter::from_fn(|| xlsb_string(&mut strings)).map(Note::Margin));
-        } else if kind == BRT_COMMENT_TEXT {
-            notes.extend(xlsb_string(&mut data.get(1..).unwrap_or_default()).map(Note::Plain));
+            std::iter::from_fn(|| xlsb_string(&mut strings)).try_for_each(|text| Note::Margin(text).add_to(book))?;
+        } else if let Some(text) = xlsb_string(&mut data.get(1..).unwrap_or_default()) {
+            Note::Plain(text).add_to(book)?;
         }
     }
-    notes
+    Ok(())
 }
 
 /// The next `XLNullableWideString` of [MS-XLSB].
@@ -208,15 +206,33 @@ fn xlsb_string(bytes: &mut &[u8]) -> Option<String> {
     bytes.split_off(..length.checked_mul(2)?).map(utf16)
 }
 
-/// The next record. Type and length have seven bits per byte ([MS-XLSB] 2.1.4).
-fn xlsb_record<'b>(bytes: &mut &'b [u8]) -> Option<(usize, &'b [u8])> {
-    let mut number = || {
-        let length = bytes.iter().take(4).position(|byte| byte & 0x80 == 0)? + 1;
-        let digits = bytes.split_off(..length)?;
-        Some(digits.iter().rev().fold(0, |sum, byte| sum << 7 | usize::from(byte & 0x7f)))
-    };
-    let (kind, length) = (number()?, number()?);
-    Some((kind, bytes.split_off(..length)?))
+/// The type and body of the next record of one of these types. The others, such as a sheet's cells, are not kept.
+fn xlsb_record(part: &mut impl BufRead, kinds: &[u64]) -> io::Result<Option<(u64, Vec<u8>)>> {
+    while let (Some(kind), Some(length)) = (xlsb_number(part)?, xlsb_number(part)?) {
+        let mut body = part.take(length);
+        if kinds.contains(&kind) {
+            let mut data = Vec::new();
+            body.read_to_end(&mut data)?;
+            return Ok(Some((kind, data)));
+        }
+        while let skipped @ 1.. = body.fill_buf()?.len() {
+            body.consume(skipped);
+        }
+    }
+    Ok(None)
+}
+
+/// A record's type or length, which has seven bits per byte ([MS-XLSB] 2.1.4). `None` at the end of the part.
+fn xlsb_number(part: &mut impl BufRead) -> io::Result<Option<u64>> {
+    let mut number = 0;
+    for (shift, byte) in [0, 7, 14, 21].into_iter().zip(part.bytes()) {
+        let byte = byte?;
+        number |= u64::from(byte & 0x7f) << shift;
+        if byte & 0x80 == 0 {
+            return Ok(Some(number));
+        }
+    }
+    Ok(None)
 }
 
 #[cfg(test)]
@@ -231,7 +247,7 @@ mod tests {
             // Format 164, BrtBeginCellXFs, and a cell format that uses it.
             [&[44, length, 164, 0, 0, 0, 0, 0][..], &text, &[0xe9, 4, 0], &[47, 4, 0, 0, 164, 0]].concat()
         };
-        let found = ["0.0000", "yyyy\\-mm\\-dd", "[$$-409]0.00", "000"].map(|code| has_units(&styles(code)));
+        let found = ["0.0000", "yyyy\\-mm\\-dd", "[$$-409]0.00", "000"].map(|code| has_units(&*styles(code)).unwrap());
         assert_eq!(found, [false, false, true, true]);
     }
 
@@ -240,8 +256,10 @@ mod tests {
         // No header and the footer "60/1", then a comment "EUR" with its count of formatting runs.
         let part =
             b"\xdf\x03\x12\0\0\xff\xff\xff\xff\x04\0\0\x006\x000\0/\x001\0\xfd\x04\x0f\x01\x03\0\0\0E\0U\0R\0\0\0\0\0";
-        let mut book = crate::Book::default();
-        xlsb_notes(part).into_iter().try_for_each(|note| note.add_to(&mut book)).expect("short");
+        // They follow a record of 2 MB, which spans many buffers.
+        let cells = (&[0, 0x80, 0x80, 0x80, 1][..]).chain(io::repeat(0xdf).take(2 << 20));
+        let mut book = Book::default();
+        read_xlsb_notes(BufReader::new(cells.chain(&part[..])), &mut book).expect("short");
         assert_eq!(book.comments, ["60/1", "EUR"]);
     }
 }

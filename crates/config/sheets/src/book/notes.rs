@@ -2,9 +2,9 @@
 
 use super::biff::{self, Note};
 use super::xml::{Node, walk};
-use super::{Archive, Book, damaged, unreadable};
+use super::{Archive, Book, damaged};
 use crate::Unreadable;
-use std::io::Read as _;
+use std::io::BufReader;
 
 impl Note {
     pub(super) fn add_to(self, book: &mut Book) -> Result<(), Unreadable> {
@@ -26,9 +26,7 @@ pub(super) fn read(archive: &mut Archive<'_>, names: &[String], book: &mut Book)
         } else if name.ends_with(".xml") && name.starts_with("xl/worksheets/") {
             read_margins(archive, name, book)?;
         } else if name.ends_with(".bin") && is_in(["xl/comments", "xl/worksheets/sheet"]) {
-            let mut bytes = Vec::new();
-            archive.by_name(name).map_err(damaged)?.read_to_end(&mut bytes).map_err(unreadable)?;
-            biff::xlsb_notes(&bytes).into_iter().try_for_each(|note| note.add_to(book))?;
+            biff::read_xlsb_notes(BufReader::new(archive.by_name(name).map_err(damaged)?), book)?;
         }
     }
     Ok(())
