@@ -62,6 +62,8 @@ pub struct Client {
     agent: ureq::Agent,
     base: String,
     token: Option<String>,
+    /// Why `base` may be the wrong node, for the error if nothing answers there.
+    doubt: Option<String>,
     /// Print JSON instead of text.
     pub json: bool,
 }
@@ -90,7 +92,7 @@ impl Client {
             .max_redirects(10)
             .build();
         let base = base.trim_end_matches('/').to_owned();
-        Self { agent: config.into(), base, token: None, json: false }
+        Self { agent: config.into(), base, token: None, doubt: None, json: false }
     }
 
     /// Reads a resource below `/api/v1/`.
@@ -212,7 +214,8 @@ impl Client {
     }
 
     fn silent(&self, error: &ureq::Error) -> anyhow::Error {
-        Unreachable(connect_error::why(&self.base, error)).into()
+        let why = connect_error::why(&self.base, error);
+        Unreachable(self.doubt.iter().fold(why, |why, doubt| format!("{why}. {doubt}"))).into()
     }
 
     fn read(&self, sent: Result<ureq::http::Response<ureq::Body>, ureq::Error>) -> anyhow::Result<Value> {

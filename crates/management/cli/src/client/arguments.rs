@@ -5,6 +5,7 @@ use crate::system::why;
 use clap::Args;
 use net::certificates::trust::Authorities;
 use serde::{Deserialize, Serialize};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 const DEFAULT_NODE: &str = "http://127.0.0.1:8060";
@@ -48,12 +49,23 @@ impl ClientArgs {
     /// client.toml is invalid.
     pub fn client(&self) -> anyhow::Result<Client> {
         let named = std::env::var_os("TANDEM_CLIENT_CONFIG").map(PathBuf::from);
-        let path = named.or_else(|| std::fs::File::open(DEFAULT_CONFIG).is_ok().then(|| DEFAULT_CONFIG.into()));
-        if let Some(path) = path.filter(|path| self.node.is_none() && !path.as_os_str().is_empty()) {
-            return self.configured(&path).map_err(|what| anyhow::anyhow!("{}: {what}", path.display()));
+        let direct = |node| Client::new(node, self.ca.as_ref(), self.token.as_deref(), self.json);
+        if let Some(node) = &self.node {
+            return Ok(direct(node));
         }
-        let node = self.node.as_deref().unwrap_or(DEFAULT_NODE);
-        Ok(Client::new(node, self.ca.as_ref(), self.token.as_deref(), self.json))
+        let path = match named {
+            Some(path) if path.as_os_str().is_empty() => return Ok(direct(DEFAULT_NODE)),
+            Some(path) => path,
+            None => match std::fs::File::open(DEFAULT_CONFIG) {
+                Ok(_) => DEFAULT_CONFIG.into(),
+                Err(error) => {
+                    let doubt = (error.kind() == ErrorKind::PermissionDenied)
+                        .then(|| format!("You may not read {DEFAULT_CONFIG}; to reach this host's node, use sudo"));
+                    return Ok(Client { doubt, ..direct(DEFAULT_NODE) });
+                }
+            },
+        };
+        self.configured(&path).map_err(|what| anyhow::anyhow!("{}: {what}", path.display()))
     }
 
     fn configured(&self, path: &Path) -> Result<Client, String> {
