@@ -144,18 +144,21 @@ mod tests {
                     [[trunk]]\nname = \"night\"\negress = { gateways = [{ address = \"192.0.2.3\" }] }\n\
                     [[plan]]\nname = \"p\"\n[[plan.route]]\nprefix = \"\"\ntrunks = [\"day\"]\n\
                     hours = \"Mon-Fri 08:00-18:00 UTC\"\n[[plan.route]]\nprefix = \"\"\ntrunks = [\"night\"]\n";
-        let document = Document::parse(&[("t.toml".into(), text.to_owned())]).expect("it reads");
-        let mut tables = Tables::default();
-        let change = tables.plan_change(&document, Scope::Declare).expect("it is valid");
-        tables.apply(&change).expect("it applies");
-        let view = View::build(&tables, 1);
+        let view = |hours: &str| {
+            let document = Document::parse(&[("t.toml".into(), text.replace("08:00", hours))]).expect("it reads");
+            let mut tables = Tables::default();
+            let change = tables.plan_change(&document, Scope::Declare).expect("it is valid");
+            tables.apply(&change).expect("it applies");
+            View::build(&tables, 1)
+        };
+        let [before, earlier, later] = ["08:00", "09:00", "11:00"].map(view);
         // Calls on a Wednesday at 10:00, and rates that take effect on Sunday, 1 March, at midnight.
         let [wednesday, march] =
             ["2026-02-18T10:00:00Z", "2026-03-01T00:00:00Z"].map(|time| api::parse_time(time).expect("a time"));
         let called = "+442071230000".into();
         let call = Made { trunk: "pbx".into(), caller: String::new(), called, started: wednesday, talked_ms: 1000 };
         let past = Past { calls: vec![call], quality: Arc::default(), note: None };
-        let lines = past.compare((&view, wednesday), (&view, march));
+        let lines = past.compare((&before, wednesday), (&earlier, march));
         assert_eq!(
             lines[..2],
             [
@@ -163,7 +166,8 @@ mod tests {
                 "of 1 calls 0 would take another route"
             ]
         );
-        assert_eq!(past.compare((&view, wednesday), (&view, Wall(0)))[0], "of 1 calls 0 would take another route");
+        let lines = past.compare((&before, march), (&later, Wall(0)));
+        assert!(lines[0].starts_with("of 1 calls 1 would take another route"), "{lines:?}");
     }
 
     #[test]

@@ -95,6 +95,22 @@ fn a_call_over_a_connection_needs_its_edge_until_the_answer_is_acknowledged() {
     assert_eq!(world.node.calls[0].dependence_on(FIRST), Some(Dependence::Established));
 }
 
+/// The direct copy of the 200 has the same Contact here, as with a shared address, so the ACK could be for either.
+#[test]
+fn a_late_ack_for_a_shared_contact_leaves_the_caller_at_its_edge() {
+    let mut world = World::new(11, Faults::default(), Script::default(), vec![Script::default()]);
+    reach_only_through(&mut world, CALLER, FIRST);
+    world.call("442071230000");
+    world.run_for(SECOND / 5);
+    reach_only_through(&mut world, CALLER, OTHER);
+    world.run_for(SECOND * 3);
+    assert!(world.node.calls[0].is_answered() && !world.agents[CALLER].is_talking(), "{}", world.trace());
+    reach_only_through(&mut world, CALLER, FIRST);
+    world.run_for(SECOND * 5);
+    assert_eq!(world.node.calls[0].dependence_on(FIRST), Some(Dependence::Established), "{}", world.trace());
+    bye_reaches(world, CALLER);
+}
+
 #[test]
 fn a_request_that_is_lost_on_its_way_to_the_edge_of_a_connection_is_repeated() {
     for transport in [Transport::Tcp, Transport::Tls] {
