@@ -21,11 +21,24 @@ pub fn simulate_threads(threads: &'static dyn Threads) {
     let _ = SIMULATED.set(threads);
 }
 
+static ON_START: OnceLock<fn()> = OnceLock::new();
+
+/// Makes the thread of each service call `prepare` before its work. Only the first call has an effect.
+pub fn on_thread_start(prepare: fn()) {
+    let _ = ON_START.set(prepare);
+}
+
 pub(crate) fn start(name: String, work: impl FnOnce() + Send + 'static) {
-    match SIMULATED.get() {
-        Some(threads) => threads.start(Box::new(work)),
-        None => drop(std::thread::Builder::new().name(name).spawn(work).expect("failed to start a thread")),
+    if let Some(threads) = SIMULATED.get() {
+        return threads.start(Box::new(work));
     }
+    let run = || {
+        if let Some(prepare) = ON_START.get() {
+            prepare();
+        }
+        work();
+    };
+    std::thread::Builder::new().name(name).spawn(run).expect("failed to start a thread");
 }
 
 /// Runs `work` on a blocking thread. Its panic becomes the caller's, and so reaches the caller's supervisor.

@@ -13,7 +13,8 @@
 //!
 //! Each thread has its own mimalloc pages for every block size, and in huge pages all of them are resident: about 3 MB
 //! per thread. A burst of webhooks or a slow disk can start hundreds of blocking threads, which then stay while there is
-//! traffic. These threads therefore use the system allocator for all blocks ([`runtime`]), as does [`bulk`] work.
+//! traffic. These threads therefore use the system allocator for all blocks ([`runtime`]), as does [`bulk`] work. So do
+//! the threads of background services ([`configure`]), whose backlog after a stall would pin new huge pages.
 
 #![allow(unsafe_code, reason = "an allocator is unsafe by its trait")]
 
@@ -51,6 +52,7 @@ unsafe extern "C" {
 /// keeps large blocks out of them. By default, freeing one large block admits all smaller ones to the arenas, which
 /// RocksDB's write buffers then fragment.
 pub(crate) fn configure() {
+    supervise::on_thread_start(|| bulk::set(true));
     // SAFETY: mimalloc checks the option index, and reads the value when it next returns memory.
     unsafe { mi_option_set_default(HUGE_PAGES, WHOLE) }
     // SAFETY: `mallopt` only stores the number.
