@@ -1,7 +1,7 @@
 //! Cell formats and notes of the binary Excel formats, which calamine does not expose.
 
 use super::format::{NumberFormat, Style};
-use super::{Archive, Book, unreadable};
+use super::{Archive, unreadable};
 use crate::Unreadable;
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Cursor, Read as _};
@@ -184,16 +184,19 @@ fn has_units(mut styles: impl BufRead) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Adds the comments, page headers and footers in a part of an XLSB file to `book`.
-pub(super) fn read_xlsb_notes(mut part: impl BufRead, book: &mut Book) -> Result<(), Unreadable> {
+/// Calls `visit` with each comment, page header and footer in a part of an XLSB file.
+pub(super) fn read_xlsb_notes(
+    mut part: impl BufRead,
+    mut visit: impl FnMut(Note) -> Result<(), Unreadable>,
+) -> Result<(), Unreadable> {
     const NOTES: &[u64] = &[BRT_BEGIN_HEADER_FOOTER, BRT_COMMENT_TEXT];
     while let Some((kind, data)) = xlsb_record(&mut part, NOTES).map_err(unreadable)? {
         // Flags precede the strings.
         if kind == BRT_BEGIN_HEADER_FOOTER {
             let mut strings = data.get(2..).unwrap_or_default();
-            std::iter::from_fn(|| xlsb_string(&mut strings)).try_for_each(|text| Note::Margin(text).add_to(book))?;
+            std::iter::from_fn(|| xlsb_string(&mut strings)).try_for_each(|text| visit(Note::Margin(text)))?;
         } else if let Some(text) = xlsb_string(&mut data.get(1..).unwrap_or_default()) {
-            Note::Plain(text).add_to(book)?;
+            visit(Note::Plain(text))?;
         }
     }
     Ok(())
@@ -258,8 +261,8 @@ mod tests {
             b"\xdf\x03\x12\0\0\xff\xff\xff\xff\x04\0\0\x006\x000\0/\x001\0\xfd\x04\x0f\x01\x03\0\0\0E\0U\0R\0\0\0\0\0";
         // They follow a record of 2 MB, which spans many buffers.
         let cells = (&[0, 0x80, 0x80, 0x80, 1][..]).chain(io::repeat(0xdf).take(2 << 20));
-        let mut book = Book::default();
-        read_xlsb_notes(BufReader::new(cells.chain(&part[..])), &mut book).expect("short");
+        let mut book = crate::Book::default();
+        read_xlsb_notes(BufReader::new(cells.chain(&part[..])), |note| note.add_to(&mut book)).expect("short");
         assert_eq!(book.comments, ["60/1", "EUR"]);
     }
 }

@@ -26,7 +26,7 @@ pub(super) fn read(archive: &mut Archive<'_>, names: &[String], book: &mut Book)
         } else if name.ends_with(".xml") && name.starts_with("xl/worksheets/") {
             read_margins(archive, name, book)?;
         } else if name.ends_with(".bin") && is_in(["xl/comments", "xl/worksheets/sheet"]) {
-            biff::read_xlsb_notes(BufReader::new(archive.by_name(name).map_err(damaged)?), book)?;
+            biff::read_xlsb_notes(BufReader::new(archive.by_name(name).map_err(damaged)?), |note| note.add_to(book))?;
         }
     }
     Ok(())
