@@ -14,7 +14,7 @@
 //! Each thread has its own mimalloc pages for every block size, and in huge pages all of them are resident: about 3 MB
 //! per thread. A burst of webhooks or a slow disk can start hundreds of blocking threads, which then stay while there is
 //! traffic. These threads therefore use the system allocator for all blocks ([`runtime`]), as does [`bulk`] work. So do
-//! the threads of background services ([`configure`]), whose backlog after a stall would pin new huge pages.
+//! the threads of background services ([`configure`]), which work in bursts.
 
 #![allow(unsafe_code, reason = "an allocator is unsafe by its trait")]
 
@@ -51,6 +51,8 @@ unsafe extern "C" {
 /// Also limits glibc to one arena per core instead of eight, because each arena keeps the most it has ever held, and
 /// keeps large blocks out of them. By default, freeing one large block admits all smaller ones to the arenas, which
 /// RocksDB's write buffers then fragment.
+///
+/// Service threads that start afterwards use the system allocator.
 pub(crate) fn configure() {
     supervise::on_thread_start(|| bulk::set(true));
     // SAFETY: mimalloc checks the option index, and reads the value when it next returns memory.
