@@ -32,12 +32,17 @@ fn respond(call: &mut Call, cx: &mut Context<'_>, code: u16, tag: &str) {
 
 /// Node `owner` sends its re-INVITE through the socket of node `through`.
 fn reinvite(call: &mut Call, cx: &mut Context<'_>, tag: &str, owner: u8, through: u8) {
+    request(call, cx, ("INVITE", owner), tag, owner, through);
+}
+
+/// Like [`reinvite`], for any method and CSeq number.
+fn request(call: &mut Call, cx: &mut Context<'_>, (method, cseq): (&str, u8), tag: &str, owner: u8, through: u8) {
     let text = format!(
-        "INVITE sip:a@h SIP/2.0\r\nVia: SIP/2.0/UDP h;branch=z9hG4bK{owner}\r\nFrom: <sip:b@h>;tag={tag}\r\n\
-         To: <sip:a@h>;tag=c0\r\nCall-ID: c\r\nCSeq: {owner} INVITE\r\nContact: <sip:b@{}>\r\n\r\n",
+        "{method} sip:a@h SIP/2.0\r\nVia: SIP/2.0/UDP h;branch=z9hG4bK{owner}.{cseq}\r\nFrom: <sip:b@h>;tag={tag}\r\n\
+         To: <sip:a@h>;tag=c0\r\nCall-ID: c\r\nCSeq: {cseq} {method}\r\nContact: <sip:b@{}>\r\n\r\n",
         host(owner)
     );
-    in_dialog::on_request(call, cx, "INVITE", &wire::read(text.as_bytes()).expect("a request"), host(through));
+    in_dialog::on_request(call, cx, method, &wire::read(text.as_bytes()).expect("a request"), host(through));
 }
 
 #[test]
@@ -49,6 +54,21 @@ fn retransmission_through_the_former_owner_is_not_stale_but_its_own_request_is()
         assert_eq!((cx.tally.moved, cx.tally.stale), (1, 0));
         reinvite(call, cx, "kept", 1, 1);
         assert_eq!(cx.tally.stale, 1);
+    });
+}
+
+#[test]
+fn copy_of_a_bye_through_the_former_owner_is_not_stale_but_its_own_bye_is() {
+    calling(|call, cx| {
+        respond(call, cx, 200, "kept");
+        reinvite(call, cx, "kept", 2, 2);
+        request(call, cx, ("BYE", 3), "kept", 2, 2);
+        request(call, cx, ("BYE", 3), "kept", 2, 1);
+        assert_eq!(cx.tally.stale, 0);
+        for count in 1..=2 {
+            request(call, cx, ("BYE", 4), "kept", 1, 1);
+            assert_eq!(cx.tally.stale, count);
+        }
     });
 }
 
