@@ -269,7 +269,7 @@ fn cost(rules: &Rules) -> f64 {
 #[ignore = "a measurement: cargo test --release -p rules figure_ -- --ignored --nocapture"]
 #[allow(clippy::print_stdout, reason = "the figure is the result")]
 fn figure_ten_header_rules() {
-    /// 5 % of the CPU time of a call (`docs/performance.md`), in microseconds.
+    /// 5 % of the CPU time of a call on a fast core, in microseconds.
     const TARGET: f64 = 459.0 * 0.05;
     let host = || rewriting("P-Asserted-Identity", "@[^;>]+", "@sbc.example.com");
     let mixed = compiled([
