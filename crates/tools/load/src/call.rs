@@ -82,7 +82,7 @@ pub(crate) struct Call {
     /// The highest CSeq number received from the switch in this call.
     pub(crate) heard_cseq: u32,
     /// The branch of the latest request that came from the call's owner.
-    pub(crate) heard_branch: Box<str>,
+    pub(crate) heard_branch: Option<Box<str>>,
     pub(crate) started: u64,
     pub(crate) rang: bool,
     /// The branch prefix of the INVITE that got a ringing response, which identifies its failover attempt.

@@ -41,7 +41,7 @@ pub(crate) fn start(serial: u64, run: u64, cx: &mut Context<'_>, invite: &Messag
         dialog,
         invite_cseq: invite.cseq,
         heard_cseq: 0,
-        heard_branch: Box::default(),
+        heard_branch: None,
         started: cx.now,
         rang: false,
         rang_at: None,

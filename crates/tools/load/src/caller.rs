@@ -42,7 +42,7 @@ pub(crate) fn start(serial: u64, run: u64, cx: &mut Context<'_>) -> Call {
         },
         invite_cseq: 1,
         heard_cseq: 0,
-        heard_branch: Box::default(),
+        heard_branch: None,
         started: cx.now,
         rang: false,
         rang_at: None,

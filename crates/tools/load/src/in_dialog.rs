@@ -29,7 +29,8 @@ pub(crate) fn on_request(
         return;
     }
     // If we respond late, the new owner also retransmits its requests through the socket of the previous one.
-    let is_retransmission = *call.heard_branch == *message.branch() || method == "INVITE" && is_repeated(call, message);
+    let is_retransmission =
+        call.heard_branch.as_deref() == Some(message.branch()) || method == "INVITE" && is_repeated(call, message);
     // A node that takes over uses higher CSeq numbers than all before, even if the call returns to an earlier node.
     // That node is the owner again whether or not we accept its re-INVITE.
     if method == "INVITE" && message.cseq > call.heard_cseq {
@@ -39,7 +40,7 @@ pub(crate) fn on_request(
         cx.tally.stale += 1;
         cx.tally.log(cx.options, message.call_id, |log| log.problems.push(format!("{method} from a former owner")));
     } else if message.cseq > call.heard_cseq {
-        call.heard_branch = message.branch().into();
+        call.heard_branch = Some(message.branch().into());
     }
     call.heard_cseq = call.heard_cseq.max(message.cseq);
     match method {
