@@ -1,4 +1,4 @@
-//! Calls behind NAT at a site that is dead or partitioned, which the other sites cannot tell apart.
+//! Calls behind NAT or over TLS at a site that is dead or partitioned, which the other sites cannot tell apart.
 
 use std::time::{Duration, Instant};
 
@@ -6,8 +6,8 @@ use tests::network::{CallState, Network, Server, wait_formed};
 use tests::process::wait_until;
 use tests::{Lab, Tool};
 
-use crate::deployments::talk;
-use crate::sites::{self, AMS, DESK, FRA, KINDS, LON, OFFICE, OFFICE_GATEWAY, OUTSIDE, PARTNERS};
+use crate::deployments::{survives, talk};
+use crate::sites::{self, AMS, DESK, FRA, KINDS, LON, OFFICE, OFFICE_GATEWAY, OUTSIDE, PARTNERS, TRUNK};
 
 const WAIT: Duration = Duration::from_secs(30);
 const DURATION_LIMIT: Duration = Duration::from_secs(12);
@@ -73,6 +73,27 @@ fn call_that_ends_in_a_partition_is_billed_in_full_after_its_phone_fails_over() 
     wait_formed(&mut servers);
     let billed = billed(&servers);
     assert!(matches!(billed[..], [one] if (least..=most).contains(&one)), "{billed:?} for {least:?} to {most:?}");
+}
+
+#[test]
+fn tls_trunk_without_a_certificate_is_reached_over_its_own_connections() {
+    if !tests::has(Tool::Namespaces) {
+        return;
+    }
+    let (lab, network) = (Lab::shared(), Network::default());
+    let mut servers = sites::install(&lab, &network, &[("fra", FRA), ("lon", LON), ("ams", AMS)]);
+    let (carrier, trunk) = (sites::carrier(&lab, &network), KINDS[0].start(&lab, &network.host(TRUNK), &[]));
+    wait_formed(&mut servers);
+    servers[0].apply(&sites::tables(), &servers);
+    trunk.connect_tls(&lab, LON);
+    talk("call", [&trunk, &carrier], OUTSIDE, LON);
+
+    network.cut(&[LON], &[&[FRA, AMS], &PARTNERS[..]].concat());
+    servers[1].kill();
+    let failure = Instant::now();
+    trunk.connect_tls(&lab, FRA);
+    trunk.connect_tls(&lab, AMS);
+    survives("call", [&carrier, &trunk], failure);
 }
 
 /// The durations of the answered calls, once every CDR is final.

@@ -123,6 +123,14 @@ impl Peer {
         wait_until("the peer is registered", Duration::from_secs(20), || self.is_registered());
     }
 
+    /// Opens a TLS connection to a server and keeps it. Further calls use it.
+    pub fn connect_tls(&self, lab: &Lab, server: Ipv4Addr) {
+        let (own, ca) = (self.agent.with(|endpoint, _| endpoint.sockets.address().ip()), lab.path("certs/ca.pem"));
+        let connection = self.host.enter(|| sip_agent::Connection::tls(own, (server, 5061).into(), &ca));
+        let connection = connection.expect("the node listens");
+        self.agent.with(|endpoint, _| endpoint.outbound = Some(endpoint.sockets.add(connection)));
+    }
+
     /// Whether it believes that it is registered. A trunk always does.
     pub fn is_registered(&self) -> bool {
         self.agent.with(|_, calls| calls.registration.as_ref().is_none_or(Registration::is_registered))

@@ -53,9 +53,12 @@ impl Call {
         let tied = |side| {
             let (leg, is_certified) =
                 (core.leg(side).filter(|leg| !leg.gone && !leg.is_local())?, core.is_certified(side));
+            let locals = locals.for_trunk(core.trunk_at(side).map(|trunk| &**trunk));
+            // Behind NAT, the connection may be another device's, whose response says nothing about the party.
+            let inbound = core.inbound_flow(side, &locals).filter(|_| !leg.pinned);
             (leg.pinned || !leg.accepts_connections(is_certified)).then(|| TiedParty {
                 flow: leg.flow,
-                direct: leg.direct_flow(&locals.for_trunk(core.trunk_at(side).map(|trunk| &**trunk)), is_certified),
+                direct: leg.direct_flow(&locals, is_certified).or(inbound),
                 contact: leg.dialog.remote_target().into(),
                 registrant: core.registrant(0, side).map(|party| match party {
                     Source::User(user) => Target::User(user),

@@ -6,14 +6,14 @@
 //! copies share one branch, so the party treats them as retransmissions. The leg keeps the flow that brings the
 //! response.
 
-use crate::context::Env;
+use crate::context::{Env, Locals};
 use crate::core::Core;
 use crate::core::transactions::{Client, Purpose, Recovery};
 use crate::effect::{Absent, Effect, MediaSide};
 use crate::identity::source::Source;
 use primitives::clock::Instant;
 use routing::Target;
-use sip::{Flow, Message, Method};
+use sip::{Flow, Message, Method, Transport};
 use smallvec::{SmallVec, smallvec};
 use std::time::Duration;
 
@@ -45,6 +45,14 @@ impl Core {
         self.party(side).is_some_and(|party| party.is_certified())
     }
 
+    /// The flow over any connection that the TLS party on `side` opens to this node, if its address alone identifies
+    /// it. Such a peer rarely has a certificate that this node could verify when connecting to it.
+    pub(crate) fn inbound_flow(&self, side: MediaSide, locals: &Locals) -> Option<Flow> {
+        let flow = self.leg(side).map(|leg| leg.flow).filter(|flow| flow.transport == Transport::Tls)?;
+        self.party(side).filter(|party| party.is_identified_by(flow.remote.ip()))?;
+        Some(Flow { connection: Flow::ANY_CONNECTION, ..locals.flow_like(&flow, flow.remote) })
+    }
+
     /// Prepares a new in-dialog request to be resent over alternative flows if it gets no response, unless the leg's
     /// flow is the only one to its party.
     pub(crate) fn prepare_recovery(&self, env: &Env<'_>, path: usize, client: &mut Client) {
@@ -62,6 +70,11 @@ impl Core {
                 fallbacks.push(Flow { connection: Flow::ANY_CONNECTION, ..leg.flow });
                 reconnects = true;
             }
+        }
+        let has_moved = path == 0 && (self.takeovers > 0 || leg.flow.edge != 0);
+        if has_moved && let Some(inbound) = self.inbound_flow(side, env.locals) {
+            fallbacks.push(inbound);
+            reconnects = true;
         }
         if party.is_none() && fallbacks.is_empty() {
             return;

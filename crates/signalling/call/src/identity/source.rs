@@ -115,6 +115,12 @@ impl Source {
             || trunk.egress.as_ref().is_some_and(is_secure)
     }
 
+    /// Whether the party is a trunk that needs nothing but this source address to authenticate.
+    pub(crate) fn is_identified_by(&self, address: std::net::IpAddr) -> bool {
+        let Some(ingress) = self.trunk().and_then(|trunk| trunk.ingress.as_ref()) else { return false };
+        ingress.ha1.is_none() && !self.is_certified() && ingress.from.iter().any(|block| block.holds(address))
+    }
+
     /// The party's SRTP policy.
     pub(crate) fn srtp(&self) -> Srtp {
         match self {

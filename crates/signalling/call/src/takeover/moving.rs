@@ -73,7 +73,11 @@ impl Moving {
             port.peer = core.routed_peer(env, side, port.peer);
         }
         core.resources.forget_ports();
-        let returning = SIDES.map(|side| core.registrant(0, side).is_some_and(|party| !party.is_certified()));
+        let returning = SIDES.map(|side| {
+            let is_behind_nat = core.leg(side).is_some_and(|leg| leg.pinned);
+            core.registrant(0, side).is_some_and(|party| !party.is_certified())
+                || is_behind_nat && core.inbound_flow(side, env.locals).is_some()
+        });
         // Without the trunk's local address here, another one at least gives the call a chance.
         let locals = SIDES.map(|side| env.locals.for_trunk(core.trunk_at(side).map(|trunk| &**trunk)));
         let locals = locals.each_ref().map(|own| if own.sip.is_empty() { env.locals } else { &**own });
