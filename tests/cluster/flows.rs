@@ -11,6 +11,9 @@ use tests::cluster::{ALPHA, CARRIER_PORT, PBX};
 use tests::process::{holds_within, wait_until};
 use tests::{Agent, Cluster, Lab};
 
+use crate::calls::wide_of;
+use crate::uplink::with_ports;
+
 const WAIT: Duration = Duration::from_secs(15);
 /// A phone that becomes reachable within this time still gets the last retransmission of its INVITE, at 7.5 s.
 const LAST_INVITE: Duration = Duration::from_secs(7);
@@ -200,4 +203,23 @@ fn a_tcp_registration_is_called_at_its_contact_after_the_loss_of_its_node() {
     wait_until("the node is fenced", WAIT, || survivor.sees(EDGE).is_some_and(|node| node["state"] == "fenced"));
     pbx.call(&survivor.sip(), number);
     assert!(holds_within(WAIT, || listener.accept().is_ok()), "nobody connects\n{}", cluster.logs());
+}
+
+#[test]
+fn postponed_calls_that_do_not_fit_on_one_node_go_to_another() {
+    const CALLS: usize = 12;
+    let lab = Lab::shared();
+    let (mut cluster, pbx, _carrier) = wide_of(&lab, with_ports(&lab, &[(OTHERS[0], 1)]));
+    let (user, number) = LINES[0];
+    let phone = Party::behind_nat(lab.host(130), user, Via::Tcp);
+    phone.register(&cluster.member(EDGE).sip());
+    for _ in 0..CALLS {
+        pbx.dial(&cluster.member(EDGE).sip(), number, WAIT).expect("answered");
+    }
+    cluster.kill(EDGE);
+    let total = |metric| OTHERS.iter().map(|name| cluster.member(name).metric(metric, "")).sum::<f64>();
+    wait_until("the takeovers are postponed", WAIT, || total("tandem_takeover_waiting") > 0.0);
+    phone.register(&cluster.member(OTHERS[1]).sip());
+    assert!(holds_within(WAIT, || phone.count("INVITE") >= 2 * CALLS), "{}", cluster.logs());
+    assert_eq!(pbx.talking(), CALLS);
 }

@@ -215,7 +215,7 @@ fn all_nodes_stay_in_service_if_all_are_starved() {
 }
 
 /// A cluster in which these nodes have ports for only so many calls.
-fn with_ports<'l>(lab: &'l Lab, capacities: &[(&str, u16)]) -> Cluster<'l> {
+pub(crate) fn with_ports<'l>(lab: &'l Lab, capacities: &[(&str, u16)]) -> Cluster<'l> {
     let mut cluster = Cluster::new(lab, local_cluster::bundled::three_sites().expect("valid"));
     for &(name, calls) in capacities {
         let ports = vec![20_000, 20_000 + i64::from(calls) * 4 - 1];

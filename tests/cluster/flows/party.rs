@@ -20,8 +20,8 @@ pub(super) struct Party {
 
 #[derive(Default)]
 struct Phone {
-    /// Method and CSeq number of each request that has arrived.
-    requests: BTreeSet<(String, u32)>,
+    /// Method, Call-ID and CSeq number of each request that has arrived.
+    requests: BTreeSet<(String, String, u32)>,
     registration: Option<DialogId>,
     rings: bool,
     ringing: Option<DialogId>,
@@ -42,7 +42,7 @@ impl Party {
 
     /// How many different requests of a method have arrived.
     pub(super) fn count(&self, method: &str) -> usize {
-        self.agent.with(|_, phone| phone.requests.iter().filter(|(seen, _)| seen == method).count())
+        self.agent.with(|_, phone| phone.requests.iter().filter(|(seen, ..)| seen == method).count())
     }
 
     /// Opens a new connection to a node, if it speaks TCP.
@@ -115,7 +115,7 @@ impl Script for Phone {
 
     fn on_message(&mut self, _: &mut Endpoint, _: Option<DialogId>, message: &Message) {
         if message.code.is_none() {
-            self.requests.insert((message.method.clone(), message.cseq));
+            self.requests.insert((message.method.clone(), message.header("Call-ID").to_owned(), message.cseq));
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Reserves ports for the calls that a draining node hands over, from their acceptance until they have moved. A call
-//! without a reservation is refused and stays where it is.
+//! Reserves ports for the calls of a draining or failed node, from their acceptance until they have moved. A call
+//! without a reservation is refused, and stays where it is or goes to another node.
 
 use super::Media;
 use ::call::CallId;
@@ -15,7 +15,7 @@ const EXPIRY: Duration = Duration::from_secs(10);
 /// The port pairs of a call with one stream.
 const PLAIN_CALL: usize = 2;
 
-/// The port pairs reserved for each call, and since when.
+/// The port pairs reserved for each call, and until when.
 #[derive(Default)]
 pub(super) struct Reservations {
     calls: Mutex<FxHashMap<CallId, (usize, Instant)>>,
@@ -32,10 +32,17 @@ impl Media {
         }
         let fits = pairs <= self.unreserved();
         if fits {
-            calls.insert(id, (pairs, supervise::now().mono));
+            calls.insert(id, (pairs, supervise::now().mono + EXPIRY));
             self.reservations.pairs.fetch_add(pairs, Relaxed);
         }
         fits
+    }
+
+    /// Keeps a call's reservation, if it has one, while its move is delayed by up to `delay`.
+    pub(crate) fn extend_reservation(&self, id: CallId, delay: Duration) {
+        if let Some((_, until)) = self.reservations.calls.lock().get_mut(&id) {
+            *until = supervise::now().mono + delay + EXPIRY;
+        }
     }
 
     /// Ends a call's reservation, if it has one.
@@ -57,7 +64,7 @@ impl Media {
     /// Drops expired reservations, and returns whether another call would find no ports.
     pub(crate) fn is_full(&self) -> bool {
         let (now, mut calls) = (supervise::now().mono, self.reservations.calls.lock());
-        calls.retain(|_, (_, since)| now.since(*since) < EXPIRY);
+        calls.retain(|_, (_, until)| now < *until);
         self.reservations.pairs.store(calls.values().map(|(pairs, _)| pairs).sum(), Relaxed);
         self.unreserved() < PLAIN_CALL
     }

@@ -321,9 +321,7 @@ impl Claims {
             return ClaimOutcome::Never;
         }
         let is_ringing = !call.is_answered();
-        if here.takeover.postponed.insert(here, incarnation, &call, entry) {
-            here.effects.media.end_reservation(id);
-        } else {
+        if !here.takeover.postponed.insert(here, incarnation, &call, entry) {
             self.enqueue(here, incarnation, Restored::new(here, call), entry, is_ringing);
         }
         ClaimOutcome::Now

@@ -1,7 +1,7 @@
 //! Postpones the takeover of a call until this node reaches its parties behind NAT.
 //!
 //! A fenced node may only be partitioned, and still relay the call. Moving one leg would then silence it. A postponed
-//! call is only a checkpoint whose channels are counted: it sends nothing in its dialogs and has no CDR row here. So if
+//! call is only a checkpoint that holds channels and ports: it sends nothing in its dialogs and has no CDR row here. So if
 //! its node returns with the call, dropping the checkpoint lets that node resume it and bill its true duration.
 //!
 //! The call may end there meanwhile. So parties that are found are first asked whether they still have it.
@@ -35,7 +35,7 @@ use std::time::Duration;
 
 /// The most postponed calls: as many as a node carries.
 const MAX_CALLS: usize = 200_000;
-/// How long parties are searched for and channels are counted. After that, a call only waits for its node.
+/// How long parties are searched for, and channels and ports are held. After that, a call only waits for its node.
 const ABSENCE: Duration = Duration::from_secs(90);
 /// How long calls still wait once their node is known to be down. Its kernel may forward their audio meanwhile.
 const GRACE: Duration = Duration::from_secs(5);
@@ -134,6 +134,7 @@ impl Postponed {
         }
         let (slot, missing) = (Arc::new(CallSlot::new(None)), parties.len());
         count_channels(here, &slot, call);
+        here.effects.media.extend_reservation(id, ABSENCE);
         here.replication.renew(here, id, &slot, entry, entry.alive);
         let (entry, limit) = (entry.clone(), call.duration_limit().map(|limit| limit + GRACE));
         let (stage, found) = (Stage::Searching, Vec::new());
@@ -170,7 +171,10 @@ impl Postponed {
     /// Drops all calls after this node was fenced. Their standbys continue the wait.
     pub(crate) fn clear(&self, here: &Arc<Calls>) {
         let calls = std::mem::take(&mut self.0.lock().calls);
-        calls.values().for_each(|call| here.effects.give_back(&call.slot));
+        for (id, call) in calls {
+            here.effects.give_back(&call.slot);
+            here.effects.media.end_reservation(id);
+        }
     }
 
     fn select(&self, former: NodeIncarnation, is_wanted: impl Fn(&Waiting) -> bool) -> Vec<CallId> {
@@ -226,6 +230,7 @@ impl State {
         let Some(call) = self.calls.remove(&id) else { return };
         here.replication.release(here, id, &call.slot);
         here.effects.give_back(&call.slot);
+        here.effects.media.end_reservation(id);
     }
 
     /// Queues a call for takeover, with the `request` that has caused that, and returns whether it did. The former node
@@ -307,6 +312,7 @@ async fn take_over_unless_ended(here: Arc<Calls>, id: CallId, delay: Duration) {
     let Some(call) = state.calls.get_mut(&id) else { return };
     if has_ended {
         (call.stage, call.limit) = (Stage::Ended, None);
+        here.effects.media.end_reservation(id);
         call.slot.take_channels().iter().for_each(|trunk| here.effects.trunks.release(trunk));
         tracing::info!(call = %id, "takeover: a call has ended on a fenced node; its CDR waits for that node");
     } else {
