@@ -170,6 +170,14 @@ impl<'a> Uri<'a> {
         let user = user.split_once(';').map_or(user, |(number, _)| number);
         unescape(user)
     }
+
+    /// The percent-decoded `phone-context` of a local number (RFC 3966 §5.1.5), which some peers put after the host.
+    #[must_use]
+    pub fn phone_context(&self) -> Option<String> {
+        const NAME: &str = "phone-context";
+        let own = self.user?.split_once(';').and_then(|(_, params)| Params::new(params).get(NAME));
+        unescape(own.or_else(|| self.params.get(NAME))?)
+    }
 }
 
 /// Percent-decodes text, including `%00`; `None` for an invalid escape or a result that is not UTF-8.

@@ -4,10 +4,12 @@
 //! ([`dialled`], [`written`]), with a tech prefix or with visual separators (RFC 3966 §5.1.1). Anything else, such as
 //! `112`, `*21` or a user name, is left unchanged.
 
+mod context;
 mod dialled;
 mod porting;
 mod written;
 
+pub use context::{called_in_context, in_context};
 pub use dialled::{Read, Unread};
 pub use porting::with_porting_prefix;
 

@@ -73,10 +73,16 @@ fn remote_party(message: &Message) -> Option<NameAddr<'_>> {
     message.values(Name::RemotePartyId).filter_map(NameAddr::parse).find(is_sender)
 }
 
+/// The caller ID in `uri`. A number with a `phone-context` is made international.
+pub(crate) fn caller_id(uri: &Uri<'_>, notation: &Notation) -> Option<String> {
+    let number = uri.number()?;
+    uri.phone_context().and_then(|context| trunk::translate::in_context(&number, &context, notation)).or(Some(number))
+}
+
 /// The asserted number: the first one that is a valid international number, or else the first identity's user part.
 pub(crate) fn asserted_number(message: &Message, notation: &Notation) -> Option<String> {
     let asserted = asserted(message);
-    let users = || asserted.iter().filter_map(|identity| identity.parsed_uri()?.number());
+    let users = || asserted.iter().filter_map(|identity| caller_id(&identity.parsed_uri()?, notation));
     users().find(|user| trunk::translate::shown(user, notation).is_some()).or_else(|| users().next())
 }
 

@@ -1,9 +1,9 @@
 //! Interprets numbers in a party's notation: the called number, the caller ID, and other identities that it may assert.
 
 use crate::context::Env;
-use crate::identity::asserted::{asserted_number, wants_privacy};
+use crate::identity::asserted::{asserted_number, caller_id, wants_privacy};
 use crate::identity::source::Source;
-use routing::View;
+use routing::{Origin, View};
 use schema::{CallerPolicy, E164, Notation, Registration, SignedCaller, Trunk};
 use sip::Message;
 use sip::addr::NameAddr;
@@ -19,6 +19,14 @@ pub(crate) fn dialled(invite: &Message) -> Option<String> {
     if uri.is_emergency() { Some(invite.uri().to_owned()) } else { uri.number() }
 }
 
+/// The number or name that `origin` calls with `uri`. A number with a `phone-context` is made international.
+pub(crate) fn target(view: &View, origin: Origin<'_>, uri: &Uri<'_>) -> Option<String> {
+    let number = uri.number()?;
+    uri.phone_context()
+        .and_then(|context| translate::called_in_context(view, origin, &number, &context))
+        .or(Some(number))
+}
+
 /// Returns the trunk's outbound registration if `dialled` is its user name or Contact, meaning that the carrier called
 /// our account name instead of a number.
 pub(crate) fn account_called<'a>(trunk: &'a Trunk, dialled: &str) -> Option<&'a Registration> {
@@ -29,7 +37,10 @@ pub(crate) fn account_called<'a>(trunk: &'a Trunk, dialled: &str) -> Option<&'a 
 /// The number that `source` is calling, which is usually [`dialled`]. A carrier that we register with calls our
 /// account name, and puts the DID in P-Called-Party-ID (RFC 7315 §4.2) or To.
 pub(crate) fn wanted(env: &Env<'_>, source: &Source, invite: &Message) -> String {
-    let dialled = dialled(invite).unwrap_or_default();
+    let dialled = match Uri::parse(invite.uri()) {
+        Some(uri) if uri.is_emergency() => invite.uri().to_owned(),
+        uri => uri.and_then(|uri| target(env.view, source.origin(), &uri)).unwrap_or_default(),
+    };
     let Some(register) = source.trunk().and_then(|trunk| account_called(trunk, &dialled)) else { return dialled };
     let party = invite.get_other("P-Called-Party-ID").and_then(NameAddr::parse);
     let named = party.into_iter().chain(invite.to()).filter_map(|address| address.parsed_uri()?.number());
@@ -57,8 +68,8 @@ pub(crate) fn called(env: &Env<'_>, source: &Source, dialled: &str) -> Result<St
 
 /// Returns the caller ID received in the INVITE, and the identity to present to the callee under the caller ID policy.
 pub(crate) fn identity(env: &Env<'_>, source: &Source, invite: &Message) -> (String, Identity) {
-    let from = invite.from().and_then(|from| from.parsed_uri()).and_then(|uri| uri.number()).unwrap_or_default();
     let notation = notation(env, source);
+    let from = invite.from().and_then(|from| caller_id(&from.parsed_uri()?, &notation)).unwrap_or_default();
     let asserted = asserted_number(invite, &notation);
     // An account name may be all digits, which `wants_privacy` cannot tell from a number.
     let is_account = source.trunk().and_then(|trunk| trunk.ingress.as_ref()?.username.as_deref()) == Some(&*from);
@@ -80,15 +91,16 @@ pub(crate) fn shown_again(env: &Env<'_>, source: &Source, from: &str) -> Option<
 /// The number that an INVITE presents, before the caller ID policy is applied.
 pub(crate) fn presented(env: &Env<'_>, source: &Source, invite: &Message) -> Option<String> {
     let notation = notation(env, source);
-    let number = asserted_number(invite, &notation).or_else(|| invite.from()?.parsed_uri()?.number())?;
+    let number = asserted_number(invite, &notation).or_else(|| caller_id(&invite.from()?.parsed_uri()?, &notation))?;
     translate::shown(&number, &notation)
 }
 
 /// The caller's number that a STIR/SHAKEN signature in an INVITE from `source` must cover, with `+`.
 pub(crate) fn originator(env: &Env<'_>, source: &Source, invite: &Message) -> Option<String> {
     let signs_from = source.trunk().is_some_and(|trunk| trunk.stir().orig == Some(SignedCaller::From));
-    let from = invite.from().filter(|_| signs_from).and_then(|from| from.parsed_uri()?.number());
-    from.and_then(|from| translate::shown(&from, &notation(env, source))).or_else(|| presented(env, source, invite))
+    let notation = notation(env, source);
+    let from = invite.from().filter(|_| signs_from).and_then(|from| caller_id(&from.parsed_uri()?, &notation));
+    from.and_then(|from| translate::shown(&from, &notation)).or_else(|| presented(env, source, invite))
 }
 
 /// The identity that `source` may assert when it answers or forwards a call; `None` if it may not present the number.

@@ -13,6 +13,7 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::{Route, Signature, Try};
+use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::setup::{emergency, gate, portability};
 use routing::{Attempt, Origin, Plan, Refusal, Target};
@@ -76,7 +77,7 @@ pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Me
         is_metered || refusal.is_some_and(|refusal| refusal.is_forbidden() || (is_passed && is_for_carrier))
     };
     let contacts = message.values(Name::Contact).filter_map(NameAddr::parse);
-    let mut targets = contacts.filter_map(|contact| contact.parsed_uri()?.number());
+    let mut targets = contacts.filter_map(|contact| numbers::target(env.view, sender.origin(), &contact.parsed_uri()?));
     let failure = if is_customer { FORBIDDEN } else { UNAVAILABLE };
     if targets.any(is_refused) { Followed::Refused(failure) } else { Followed::No }
 }
@@ -95,7 +96,8 @@ fn insert(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> F
     let notation = env.view.notation(redirected.target.as_origin());
     for contact in preferred(message) {
         let Some(uri) = contact.parsed_uri() else { continue };
-        let Some(dialled) = uri.is_emergency().then(|| contact.uri.to_owned()).or_else(|| uri.number()) else {
+        let target = || numbers::target(env.view, redirected.target.as_origin(), &uri);
+        let Some(dialled) = uri.is_emergency().then(|| contact.uri.to_owned()).or_else(target) else {
             continue;
         };
         // A carrier redirects only to numbers, because names are local to an account.

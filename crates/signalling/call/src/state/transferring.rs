@@ -52,11 +52,11 @@ impl NewParty {
         };
         let route = match steps::current(core, env, by) {
             Some(Step::Join(refer)) => {
-                let asked = refer::read(&refer).map_err(refused::unreadable)?;
+                let asked = refer::read(core, env, by, &refer).map_err(refused::unreadable)?;
                 return attended::link(core, env, by, &asked).map(Self::Linked).map_err(not_linked);
             }
             Some(Step::Dial(Dialled::Referred(refer))) => {
-                let asked = refer::read(&refer).map_err(refused::unreadable)?;
+                let asked = refer::read(core, env, by, &refer).map_err(refused::unreadable)?;
                 dial(core, &asked.number, asked.referred_by)?
             }
             Some(Step::Dial(Dialled::Number(number))) => dial(core, &number, None)?,
@@ -212,7 +212,7 @@ impl Transferring {
 
 fn accept(core: &mut Core, env: &Env<'_>, call: &Connected, request: &Incoming) -> Result<NewParty, Ending> {
     let Incoming { server, side, ref message, .. } = *request;
-    let asked = refer::read(message).map_err(refused::unreadable)?;
+    let asked = refer::read(core, env, side, message).map_err(refused::unreadable)?;
     let id = message.cseq().map_or(0, |cseq| cseq.number);
     let subscription = asked.subscribes.then_some(Subscription { side, id, notified: 0 });
     core.transfer = Some(Transfer::new(side, Some(message.clone()), subscription));

@@ -37,14 +37,15 @@ fn try_pass(core: &mut Core, env: &Env<'_>, request: &Incoming) -> Result<bool, 
     let is_shared = core.media.has_recording() || !core.media.members().is_empty() || receiver.is_none();
     if receiver.as_ref().is_some_and(dials_through_us) {
         // The target may be a name or an extension that only the receiver knows.
-        let planned = refer::read(message).ok().map(|asked| plan_target(core, env, &sender, &asked.number));
+        let planned =
+            refer::read(core, env, side, message).ok().map(|asked| plan_target(core, env, &sender, &asked.number));
         if core.media.is_recording_required() || (is_shared && matches!(planned, Some(Ok(_)))) {
             return Ok(false);
         }
         let forbidden = planned.and_then(Result::err).filter(Refusal::is_forbidden);
         return forbidden.map_or_else(|| forward(core, None), |refusal| Err(refused::by_gate(refusal)));
     }
-    let asked = refer::read(message).map_err(refused::unreadable)?;
+    let asked = refer::read(core, env, side, message).map_err(refused::unreadable)?;
     let (called, plan) = plan_target(core, env, &sender, &asked.number).map_err(refused::by_gate)?;
     // A carrier would misinterpret an extension or a user name.
     let is_internal = !called.starts_with('+') && plan.attempts.iter().any(|attempt| attempt.plan.is_none());

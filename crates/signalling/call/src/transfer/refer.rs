@@ -8,6 +8,7 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::emergency::names_emergency_call;
 use crate::effect::MediaSide;
+use crate::identity::numbers;
 use crate::setup::gate;
 use schema::Referral;
 use sip::addr::NameAddr;
@@ -27,8 +28,8 @@ pub(crate) struct Asked {
     pub(crate) referred_by: Option<Box<str>>,
 }
 
-/// Parses and validates a REFER, or returns the status that rejects it.
-pub(crate) fn read(message: &Message) -> Result<Asked, u16> {
+/// Parses and validates a REFER from the party on `by`, or returns the status that rejects it.
+pub(crate) fn read(core: &Core, env: &Env<'_>, by: MediaSide, message: &Message) -> Result<Asked, u16> {
     // RFC 3515 §2.4.2: exactly one Refer-To.
     let mut targets = message.lines(Name::ReferTo);
     let target = targets.next().and_then(NameAddr::parse).ok_or(400_u16)?;
@@ -40,7 +41,11 @@ pub(crate) fn read(message: &Message) -> Result<Asked, u16> {
         return Err(603);
     }
     let replaces = uri.header_values("Replaces").next().map(|value| unescape(value).ok_or(400_u16)).transpose()?;
-    let number = if uri.is_emergency() { Some(target.uri.to_owned()) } else { uri.number() };
+    let number = match core.party(by) {
+        _ if uri.is_emergency() => Some(target.uri.to_owned()),
+        Some(sender) => numbers::target(env.view, sender.origin(), &uri),
+        None => uri.number(),
+    };
     let number = number.filter(|number| !number.is_empty()).ok_or(404_u16)?;
     let subscribes = !message.get_other("Refer-Sub").is_some_and(|value| value.trim().starts_with("false"));
     let referred_by = message.get(Name::ReferredBy).map(Box::from);
@@ -76,7 +81,9 @@ pub(crate) fn policy(core: &Core, side: MediaSide) -> Referral {
 /// Whether a REFER from `side` is a transfer to an emergency service, which no policy refuses. An attended transfer may
 /// be requested in either of its calls.
 pub(crate) fn is_emergency(core: &Core, env: &Env<'_>, side: MediaSide, message: &Message) -> bool {
-    let (Some(sender), Ok(Asked { number, replaces, .. })) = (core.party(side), read(message)) else { return false };
+    let (Some(sender), Ok(Asked { number, replaces, .. })) = (core.party(side), read(core, env, side, message)) else {
+        return false;
+    };
     if replaces.is_some() {
         return core.has_emergency_service() || names_emergency_call(message);
     }

@@ -39,7 +39,8 @@ pub(crate) fn reject(core: &mut Core, env: &Env<'_>, request: &Incoming, why: &E
 
 /// Like [`record`], for the target of a REFER.
 pub(crate) fn record_refer(core: &mut Core, env: &Env<'_>, by: MediaSide, message: &Message, why: &Ending) {
-    record(core, env, by, &refer::read(message).map(|asked| asked.number).unwrap_or_default(), why);
+    let target = refer::read(core, env, by, message).map(|asked| asked.number).unwrap_or_default();
+    record(core, env, by, &target, why);
 }
 
 /// Writes the row as that of a rejected call to `number` by the party on `by`.

@@ -213,3 +213,23 @@ fn extension_has_the_inbound_charge_the_suspension_and_the_loop_check_of_its_blo
         assert_eq!(to_block(account, to).agents[0].seen.finals, [refusal.sip_code()]);
     }
 }
+
+#[test]
+fn local_number_is_read_in_its_phone_context() {
+    const LONDON: &str = "numbering = { country = 'GB', area_code = '20' }";
+    for (ingress, dialled, expected, price) in [
+        (LONDON, "01719876543;phone-context=+49", "+491719876543", "acme 0.1"),
+        ("", "1719876543;phone-context=%2B49", "+491719876543", "acme 0.1"),
+        ("", "491719876543;phone-context=+49", "+491719876543", "acme 0.1"),
+        ("", "00491719876543;phone-context=+44", "+491719876543", "acme 0.1"),
+        ("ingress.tech_prefix = '49'", "4901719876543;phone-context=+49", "+491719876543", "acme 0.1"),
+        ("", "555-0199;phone-context=+1-202", "+12025550199", "acme 0.01"),
+        ("", "12345678;phone-context=+882", "+88212345678", "acme 0.01"),
+        (LONDON, "71230000;phone-context=+44", "+442071230000", "acme 0.01"),
+        (LONDON, "02071230000;phone-context=ims.example", "+442071230000", "acme 0.01"),
+        (LONDON, "+442071230000;phone-context=+49", "+442071230000", "acme 0.01"),
+    ] {
+        let world = call(world(ingress, ""), dialled);
+        assert_eq!((called(&world, ALPHA), &*charged(&world)), (expected, price), "{dialled}");
+    }
+}
