@@ -1,7 +1,7 @@
 //! Interprets a rate sheet's header beyond its field names: units, time zones, and the column with destination names.
 
 use super::spellings::{CONNECT_FEE, RATE};
-use super::vocabulary::{Concern, OTHER_UNITS, PRICE_UNITS, ZONES};
+use super::vocabulary::{Concern, LOCAL_MONEY, OTHER_UNITS, PRICE_UNITS, ZONES};
 use crate::columns::Layout;
 use crate::currency;
 use crate::money::Unit;
@@ -71,6 +71,8 @@ fn is_understood(column: usize, header: &str) -> bool {
         let is_label = at + 1 == tokens.len() && matches!(word.parse::<u16>(), Ok(1..=9 | 2000..=2099));
         let is_suspect = word.starts_with(|sign: char| sign.is_ascii_digit()) && !is_label
             || OTHER_UNITS.has(&word)
+            || at > 0 && (LOCAL_MONEY.has(&word) || currency::named(token).is_some())
+            || token.contains(is_currency_sign) && currency::mentioned(token).is_empty()
             || Concern::of(std::slice::from_ref(&word)).any(|concern| concern == Concern::Currency);
         let is_known = is_basis || is_currency || PRICE_UNITS.has(&word);
         if !is_known && (is_unit || is_suspect) {
@@ -78,6 +80,11 @@ fn is_understood(column: usize, header: &str) -> bool {
         }
     }
     currency::mentioned(header).len() <= 1
+}
+
+/// Whether a character is in Unicode's block of currency symbols, or is the sign of the yuan, yen or won in its script.
+const fn is_currency_sign(sign: char) -> bool {
+    matches!(sign, '\u{20a0}'..='\u{20cf}' | '元' | '円' | '원')
 }
 
 /// The time zone that the header of a date column names.

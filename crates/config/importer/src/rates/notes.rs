@@ -84,7 +84,10 @@ impl Notes {
             Concern::of(&words).chain(figures.concerns()).chain(phrases(&text, &words)).find(|one| !is_answered(one));
         let is_explained = !currencies.is_empty() || !figures.dates.is_empty() || START.has_any(&words);
         let is_label = (note.is_pair || text.trim_end_matches(':').contains(':')) && !is_explained;
-        let is_unknown = || is_label && !BOILERPLATE.has_any(&words) || is_unknown_sentence(&text, &words);
+        // `Piros = tiltott` explains a colour or a mark, which the rows do not show.
+        let is_legend = text.trim_matches(['=', ' ']).contains('=') && !is_explained;
+        let is_unknown =
+            || (is_label || is_legend) && !BOILERPLATE.has_any(&words) || is_unknown_sentence(&text, &words);
         if let Some(concern) = concern.or_else(|| is_unknown().then_some(Concern::Unknown)) {
             return self.report(&PricingNote::of(note), concern, None, errors);
         }

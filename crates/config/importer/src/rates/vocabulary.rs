@@ -130,6 +130,14 @@ pub(super) static OTHER_UNITS: Words = Words::new(
     "ppm ppc pps cpm cpc cps mil mill mills millicent* tenths hundredths thousandths centime* centavo* centimo* \
      centesimi ore øre rappen rp grosz* paise sekunde* seconde* segundo*",
 );
+/// Local names and abbreviations of currencies and their subunits. Many are also words or initials, so they do not
+/// identify a currency, but they make the unit of a price header doubtful.
+pub(super) static LOCAL_MONEY: Words = Words::new(
+    "ft forint* filler lei leu bani lv lev leva stotink* kn kuna din dinar* denar* lek leke kc korun* zl zlot* gr \
+     sfr dkr nkr skr tl kurus kuruş grn hrn hryvn* kop kopek* kopeck* lari tenge manat dram nis shekel* agorot rs \
+     paisa tk taka rm ringgit sen rupiah baht satang dong won fen dh dhs fils halala* rial* baisa piast* cfa fcfa \
+     ksh tsh ush kobo cedi* pesewa* birr kwacha kwanza soles quetzal* guarani* bolivar* руб* коп* грн лв тг",
+);
 
 /// Words that, next to a price word, denote the previous price.
 pub(super) static SUPERSEDED: Words =

@@ -243,7 +243,8 @@ fn a_fee_needs_a_unit_next_to_a_rate_in_cents() {
 #[test]
 fn a_mapped_price_needs_a_unit_that_is_understood() {
     let mapped = |header: &str| import(&format!("Code;{header}\n44;0.02\n"), &[("column", &format!("{header}=rate"))]);
-    for header in ["Gold (EUR/6s)", "Cost per 10 min", "Gold 30s", "Gold cpm", "Gold/call", "Gold pesos", "Gold [Ft]"] {
+    let units = ["Gold (EUR/6s)", "Cost per 10 min", "Gold 30s", "Gold cpm", "Gold/call", "Gold pesos", "Gold [Ft]"];
+    for header in units.into_iter().chain(["Rate Ft", "Tarif lei", "rate_huf", "Gold ₫", "Цена, руб."]) {
         let error = mapped(header).expect_err(header);
         assert!(error.contains("the unit or currency is not understood"), "{header}: {error}");
     }
@@ -506,4 +507,12 @@ fn a_prefix_that_a_full_list_drops_ends_when_the_list_takes_effect() {
     }
     let (tables, _) = in_turn(&[old, (new, &[("replace", ""), ("from", "2027-01-15")])]);
     assert_eq!(rates_on(&tables, "3166", ["01-16"]), ["2"]);
+}
+
+#[test]
+fn a_legend_in_any_language_stops_the_import() {
+    let with_note = |note: &str| import(&format!("{note}\nCode;Rate\n44;0.02\n"), &[]);
+    let error = with_note("Piros = tiltott").expect_err("red rows are barred");
+    assert!(error.contains("the note \"Piros = tiltott\" may affect"), "{error}");
+    assert_eq!(with_note("=== Europe ===").as_deref(), Ok("44 0.02 0 1/1"));
 }
