@@ -80,7 +80,7 @@ impl Imports {
 /// must all be stored.
 pub(crate) fn heads(engine: &Engine, import: RequestId, pieces: u32) -> Result<Change, Error> {
     let mut heads = Change::default();
-    each::<Heads>(engine, import, pieces, |piece| {
+    each::<Heads>(engine, import, pieces, may_have_heads, |piece| {
         heads.delete.extend(piece.delete);
         heads
             .put
@@ -100,20 +100,33 @@ pub(crate) fn filled(
 ) -> Result<Tables, Error> {
     let mut tables = before.clone();
     tables.apply_unchecked(heads);
-    each::<Change>(engine, import, pieces, |piece| {
-        for row in piece.put {
-            give_way();
-            tables.put(row);
-        }
-    })?;
+    each::<Change>(
+        engine,
+        import,
+        pieces,
+        |_| true,
+        |piece| {
+            for row in piece.put {
+                give_way();
+                tables.put(row);
+            }
+        },
+    )?;
     Ok(tables)
 }
 
-/// Passes an import's first `pieces` chunks to `take`, in order.
+/// Whether a chunk may have deletions, plans or decks. Nearly all have none, and searching is far faster than parsing.
+fn may_have_heads(json: &[u8]) -> bool {
+    let has = |text: &[u8]| memchr::memmem::find(json, text).is_some();
+    !json.ends_with(br#","delete":[]}"#) || has(br#""Deck""#) || has(br#""Plan""#)
+}
+
+/// Passes those of an import's first `pieces` chunks whose JSON `is_wanted` to `take`, in order.
 fn each<P: DeserializeOwned>(
     engine: &Engine,
     import: RequestId,
     pieces: u32,
+    is_wanted: fn(&[u8]) -> bool,
     mut take: impl FnMut(P),
 ) -> Result<(), Error> {
     let broken = |what: String| engine.broken(format!("unreadable import chunk: {what}"));
@@ -122,7 +135,8 @@ fn each<P: DeserializeOwned>(
         if of_key(key).is_none_or(|(of, piece)| of != import || piece >= pieces) {
             return Ok(false);
         }
-        if let Some(json) = joiner.take(value).map_err(broken)? {
+        give_way();
+        if let Some(json) = joiner.take(value).map_err(broken)?.filter(|json| is_wanted(json)) {
             take(serde_json::from_slice(&json).map_err(|error| broken(error.to_string()))?);
         }
         Ok(true)
