@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use tests::network::{CallState, Network, Server, wait_formed};
+use tests::network::{CallState, Network, Peer, Server, wait_formed};
 use tests::process::wait_until;
 use tests::{Lab, Tool};
 
@@ -81,19 +81,44 @@ fn tls_trunk_without_a_certificate_is_reached_over_its_own_connections() {
         return;
     }
     let (lab, network) = (Lab::shared(), Network::default());
-    let mut servers = sites::install(&lab, &network, &[("fra", FRA), ("lon", LON), ("ams", AMS)]);
-    let (carrier, trunk) = (sites::carrier(&lab, &network), KINDS[0].start(&lab, &network.host(TRUNK), &[]));
-    wait_formed(&mut servers);
-    servers[0].apply(&sites::tables(), &servers);
-    trunk.connect_tls(&lab, LON);
-    talk("call", [&trunk, &carrier], OUTSIDE, LON);
-
+    let (mut servers, [trunk, carrier]) = tls_call(&lab, &network);
     network.cut(&[LON], &[&[FRA, AMS], &PARTNERS[..]].concat());
     servers[1].kill();
     let failure = Instant::now();
     trunk.connect_tls(&lab, FRA);
     trunk.connect_tls(&lab, AMS);
     survives("call", [&carrier, &trunk], failure);
+}
+
+#[test]
+fn the_wait_for_a_tls_trunk_is_not_billed_when_the_other_party_gives_up() {
+    if !tests::has(Tool::Namespaces) {
+        return;
+    }
+    let (lab, network) = (Lab::shared(), Network::default());
+    let (mut servers, [trunk, carrier]) = tls_call(&lab, &network);
+    servers[1].kill();
+    let (talked, heard) =
+        (carrier.legs("call")[0].answered.expect("answered").elapsed(), trunk.legs("call")[0].audio.len());
+    let has_waited = || trunk.legs("call")[0].audio.len() > heard + 50;
+    wait_until("the new node has relayed one-way audio for five seconds", WAIT, has_waited);
+    carrier.hang_up("call");
+
+    wait_formed(&mut servers);
+    let billed = billed(&servers);
+    assert!(matches!(billed[..], [one] if one <= talked + Duration::from_secs(1)), "{billed:?} for {talked:?}");
+}
+
+/// Three sites, and a trunk without a certificate that calls the carrier over TLS at [`LON`].
+fn tls_call<'lab>(lab: &'lab Lab, network: &Network) -> (Vec<Server<'lab>>, [Peer; 2]) {
+    let mut servers = sites::install(lab, network, &[("fra", FRA), ("lon", LON), ("ams", AMS)]);
+    let (carrier, trunk) = (sites::carrier(lab, network), KINDS[0].start(lab, &network.host(TRUNK), &[]));
+    wait_formed(&mut servers);
+    servers[0].apply(&sites::tables(), &servers);
+    trunk.connect_tls(lab, LON);
+    talk("call", [&trunk, &carrier], OUTSIDE, LON);
+    wait_until("the call has lasted a second", WAIT, || carrier.legs("call")[0].audio.len() > 10);
+    (servers, [trunk, carrier])
 }
 
 /// The durations of the answered calls, once every CDR is final.

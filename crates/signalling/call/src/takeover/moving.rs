@@ -248,10 +248,10 @@ impl Moving {
         call.on_event(core, env, Event::Request(request))
     }
 
-    /// Whether a party has no audio until it registers again. That wait is not billed if the call ends first.
+    /// Whether a party has no audio until it reconnects. That wait is not billed if the call ends first.
     fn is_silent(&self, core: &Core, env: &Env<'_>, side: MediaSide) -> bool {
         self.legs[side.index()].is_missing(env.now.mono)
-            && core.registrant(0, side).is_some()
+            && (core.registrant(0, side).is_some() || core.inbound_flow(side, env.locals).is_some())
             && core.resources.is_anchored()
     }
 
