@@ -46,9 +46,11 @@ pub fn route(
             return Err(Problem::new(404, what).field("trunk").hint("`tandem trunks` lists the trunks"));
         }
     };
-    let (called, caller) = (marked(&query.called), marked(query.caller.as_deref().unwrap_or_default()));
     let notation = view.notation(origin);
-    let asserted = query.asserted.as_deref().map(marked);
+    let called = with_context(&query.called, |number, area| translate::called_in_context(view, origin, number, area));
+    let caller_id = |text: &str| with_context(text, |number, area| translate::in_context(number, area, &notation));
+    let (caller, asserted) =
+        (caller_id(query.caller.as_deref().unwrap_or("")), query.asserted.as_deref().map(caller_id));
     let presented = Presented { from: &caller, asserted: asserted.as_deref(), privacy: false, notation };
     let identity = trunk::caller::of_origin(view, origin, &presented);
     let read = match translate::called(view, origin, &called) {
@@ -89,6 +91,12 @@ pub fn route(
         }
     }
     Ok(api::Route { called: Some(read.number.clone()), steps, ..route })
+}
+
+/// A number of a query, made international by `read` if it has a `phone-context`.
+fn with_context(text: &str, read: impl Fn(&str, &str) -> Option<String>) -> String {
+    let global = text.split_once(";phone-context=").and_then(|(number, context)| read(number, &marked(context)));
+    global.unwrap_or_else(|| marked(text))
 }
 
 /// Adds a note to each trunk whose gateways are all down, saying that other trunks are tried first.

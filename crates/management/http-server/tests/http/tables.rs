@@ -140,6 +140,8 @@ fn a_route_is_explained() {
         assert_eq!(same["attempts"], route["attempts"], "{called} is read as that of a call");
     }
     assert!(route["steps"][0].as_str().is_some_and(|step| step.contains("+441234567")), "{route}");
+    let local = server.json("/api/v1/route?trunk=pbx&called=tel:7702071230000;phone-context=+44");
+    assert_eq!(local["called"], "+442071230000");
     let refused = server.json("/api/v1/route?trunk=pbx&called=77331234567");
     assert_eq!((&refused["attempts"], &refused["sip_code"]), (&json!([]), &json!(404)));
     let (status, text) = server.get("/api/v1/route?trunk=nobody&called=44");

@@ -6,7 +6,13 @@
 use super::{MIN_INTERNATIONAL, called_by_rule, dialled, emergency_in_plain, plain, without_own_prefix};
 use routing::{Origin, View};
 use schema::country::Country;
+use schema::notation::SHORTEST_LOCAL;
 use schema::{Dials, E164, Notation, Numbering};
+
+/// The country codes of satellite and international networks, which have no dialling rules.
+const NETWORKS: [&str; 4] = ["870", "881", "882", "883"];
+/// The fewest digits of a subscriber's number within its area.
+const MIN_SUBSCRIBER: usize = 5;
 
 /// The international form of `number` in `context`. `None` if the context adds nothing to the sender's `notation`, or
 /// if the digits are no number there.
@@ -15,22 +21,30 @@ pub fn in_context(number: &str, context: &str, notation: &Notation) -> Option<St
     let is_digits = |text: &&str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let (number, context) = (plain(number), plain(context));
     let digits = Some(dialled::without_terminator(&number)).filter(is_digits)?;
-    let prefix = context.strip_prefix('+').filter(is_digits).filter(|_| digits.len() >= MIN_INTERNATIONAL)?;
-    let own = dialled::read(digits, notation).ok();
-    if own.is_some_and(|own| own.number.starts_with(&*context) && notation.country.is_some()) {
+    let prefix = context.strip_prefix('+').filter(is_digits)?;
+    let own = dialled::read(digits, notation).ok().map(|read| read.number);
+    if notation.country.is_some() && own.as_ref().is_some_and(|own| own.starts_with(&*context)) {
         return None;
     }
-    let mut countries = Country::all().filter(|country| prefix.starts_with(country.code())).peekable();
-    if countries.peek().is_none() {
-        // A network such as +882 has no dialling rules.
-        return Some([&*context, digits].concat()).filter(|number| number.parse::<E164>().is_ok());
+    let global = if NETWORKS.iter().any(|code| prefix.starts_with(code)) {
+        Some([&*context, digits].concat()).filter(|_| digits.len() >= MIN_INTERNATIONAL && !digits.starts_with('0'))
+    } else {
+        Country::all().find_map(|country| in_area(digits, country, prefix.strip_prefix(country.code())?))
+    };
+    global.filter(|global| global.parse::<E164>().is_ok() && Some(global) != own.as_ref())
+}
+
+/// Reads digits that are dialled in `country`, and in its `area` unless that is empty.
+fn in_area(digits: &str, country: Country, area: &str) -> Option<String> {
+    let (is_short, length) = (digits.len() < MIN_INTERNATIONAL, area.len() + digits.len());
+    let is_service = is_short && (digits.starts_with('1') || digits.len() < MIN_SUBSCRIBER);
+    let is_subscriber = !area.is_empty() && !digits.starts_with('0') && !is_service;
+    if is_subscriber && length >= SHORTEST_LOCAL && country.has_length(length) {
+        return Some(["+", country.code(), area, digits].concat());
     }
-    countries.find_map(|country| {
-        let area_code = prefix[country.code().len()..].parse().ok();
-        let dials = vec![Dials::International, Dials::National, Dials::Local, Dials::Nsn];
-        let rules = Numbering { country: Some(country), area_code, dials, ..Numbering::default() };
-        dialled::read(digits, &Notation::of(Some(&rules), None)).ok().map(|read| read.number)
-    })
+    let dials = vec![Dials::International, Dials::National, Dials::Nsn];
+    let rules = Numbering { country: Some(country), dials, ..Numbering::default() };
+    dialled::read(digits, &Notation::of(Some(&rules), None)).ok().filter(|_| !is_short).map(|read| read.number)
 }
 
 /// [`in_context`] for a number that `origin` calls. Its emergency numbers, extensions and rules take precedence.
