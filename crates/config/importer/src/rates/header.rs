@@ -43,10 +43,11 @@ pub(super) fn other_unit(column: usize, header: &str) -> Option<(&'static str, &
         ));
     }
     let hint = if column == RATE {
-        "make sure that the rates are per minute, then give --rate-unit whole or --rate-unit cents; for rates per \
-         30 seconds, --rate-unit whole/30"
+        "make sure that the rates are per minute and in the deck's currency, then give --rate-unit whole or \
+         --rate-unit cents; for rates per 30 seconds, --rate-unit whole/30"
     } else {
-        "make sure that the fees are per call, then give --fee-unit whole or --fee-unit cents"
+        "make sure that the fees are per call and in the deck's currency, then give --fee-unit whole or \
+         --fee-unit cents"
     };
     (is_money && !is_understood(column, header)).then_some(("the unit or currency is not understood", hint))
 }

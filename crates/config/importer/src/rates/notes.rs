@@ -5,7 +5,7 @@
 
 use super::figures::{Figures, is_month};
 use super::proposal::{is_skippable, stated_increment};
-use super::vocabulary::{BOILERPLATE, Concern, SENTENCE, START};
+use super::vocabulary::{BOILERPLATE, CHANGES, COLOURS, Concern, LOCAL_MONEY, SENTENCE, START};
 use crate::DateOrder;
 use crate::currency;
 use crate::file_errors::{FileErrors, excerpt};
@@ -84,10 +84,7 @@ impl Notes {
             Concern::of(&words).chain(figures.concerns()).chain(phrases(&text, &words)).find(|one| !is_answered(one));
         let is_explained = !currencies.is_empty() || !figures.dates.is_empty() || START.has_any(&words);
         let is_label = (note.is_pair || text.trim_end_matches(':').contains(':')) && !is_explained;
-        // `Piros = tiltott` explains a colour or a mark, which the rows do not show.
-        let is_legend = text.trim_matches(['=', ' ']).contains('=') && !is_explained;
-        let is_unknown =
-            || (is_label || is_legend) && !BOILERPLATE.has_any(&words) || is_unknown_sentence(&text, &words);
+        let is_unknown = || is_label && !BOILERPLATE.has_any(&words) || is_unknown_sentence(&text, &words);
         if let Some(concern) = concern.or_else(|| is_unknown().then_some(Concern::Unknown)) {
             return self.report(&PricingNote::of(note), concern, None, errors);
         }
@@ -269,7 +266,11 @@ fn phrases(text: &str, words: &[String]) -> Option<Concern> {
     if matches!(words, [country, code, number] if country == "country" && code == "code" && is_number(number)) {
         return Some(Concern::Unknown);
     }
-    if has_symbol || words.windows(2).any(is_price) {
+    if words.windows(2).any(|pair| pair[0] == "in" && LOCAL_MONEY.has(&pair[1])) && currency::mentioned(text).is_empty()
+    {
+        return Some(Concern::Currency);
+    }
+    if has_symbol || is_legend(text) || words.windows(2).any(is_price) {
         return Some(Concern::Price);
     }
     if words.len() == 2 && words[1] == "60" {
@@ -283,6 +284,17 @@ fn phrases(text: &str, words: &[String]) -> Option<Concern> {
     });
     (has_offset || text.split(|sign: char| !sign.is_alphabetic()).any(|word| word == "EST"))
         .then_some(Concern::TimeZone)
+}
+
+/// Whether a line explains a colour or a mark, which the rows do not show: `Red: premium`, `Piros = tiltott`. A mark for
+/// a changed price needs no attention.
+fn is_legend(text: &str) -> bool {
+    let text = text.trim_matches(['=', ' ']);
+    let Some((mark, meaning)) = text.split_once('=').or_else(|| text.split_once(':')) else { return false };
+    let [mark, meaning] = [mark, meaning].map(|part| words(part).collect::<Vec<_>>());
+    let is_known_label = BOILERPLATE.has_any(&mark) || Concern::of(&mark).next().is_some();
+    let is_harmless = meaning.is_empty() || CHANGES.has_any(&meaning);
+    (COLOURS.has_any(&mark) || text.contains('=') && !is_known_label) && !is_harmless
 }
 
 /// Whether a line is a sentence that has other words than boilerplate, dates, currencies and proper names.

@@ -202,6 +202,10 @@ pub(super) static DELETED: Words =
 pub(super) static FILLER: Words =
     Words::new("code codes prefix destination breakout route rate price is has been the all and of a");
 
+/// Words that begin the legend of coloured rows. Orange is left out, because it is also a carrier.
+pub(super) static COLOURS: Words =
+    Words::new("legend* leyenda colour* color colored highlight* red yellow green blue grey gray");
+
 /// Words that make a line a sentence rather than a title.
 pub(super) static SENTENCE: Words = Words::new(
     "is are was will be been has have shall may must can cannot do does not no only except unless if apply applies \

@@ -510,9 +510,13 @@ fn a_prefix_that_a_full_list_drops_ends_when_the_list_takes_effect() {
 }
 
 #[test]
-fn a_legend_in_any_language_stops_the_import() {
+fn a_legend_or_a_local_currency_in_a_note_stops_the_import() {
     let with_note = |note: &str| import(&format!("{note}\nCode;Rate\n44;0.02\n"), &[]);
-    let error = with_note("Piros = tiltott").expect_err("red rows are barred");
-    assert!(error.contains("the note \"Piros = tiltott\" may affect"), "{error}");
-    assert_eq!(with_note("=== Europe ===").as_deref(), Ok("44 0.02 0 1/1"));
+    for note in ["Piros = tiltott", "Red rows: premium", "Legend: orange = premium", "All prices in Ft/min"] {
+        let error = with_note(note).expect_err(note);
+        assert!(error.contains(&format!("the note {note:?} may affect")), "{error}");
+    }
+    for note in ["=== Europe ===", "Red = increase", "Currency = EUR", "Customer: Blue Telecom", "Ft Lauderdale"] {
+        assert_eq!(with_note(note).as_deref(), Ok("44 0.02 0 1/1"), "{note}");
+    }
 }
