@@ -6,6 +6,14 @@ use jiff::Timestamp;
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::LazyLock;
+
+/// The columns in the order of a map's keys, which spares sorting or searching for each row.
+static BY_NAME: LazyLock<[Column; COUNT]> = LazyLock::new(|| {
+    let mut columns = Column::ALL;
+    columns.sort_unstable_by_key(|column| column.name());
+    columns
+});
 
 /// One CDR row, with the values that its CSV file has. They share one allocation, because rows come in millions.
 #[derive(Clone, PartialEq, Eq)]
@@ -44,13 +52,20 @@ impl Cdr {
     /// Builds a row from values by column name.
     #[must_use]
     pub fn from_map(values: &BTreeMap<String, String>) -> Self {
-        Self::from_values(Column::ALL.map(|column| values.get(column.name()).map_or("", String::as_str)))
+        let (mut row, mut columns) = ([""; COUNT], BY_NAME.iter().peekable());
+        for (name, value) in values.iter().filter(|(_, value)| !value.is_empty()) {
+            while columns.next_if(|column| column.name() < name.as_str()).is_some() {}
+            if let Some(&column) = columns.next_if(|column| column.name() == name) {
+                row[column as usize] = value;
+            }
+        }
+        Self::from_values(row)
     }
 
     /// The values by column name.
     #[must_use]
     pub fn to_map(&self) -> BTreeMap<String, String> {
-        Column::ALL.into_iter().map(|column| (column.name().to_owned(), self.get(column).to_owned())).collect()
+        BY_NAME.iter().map(|&column| (column.name().to_owned(), self.get(column).to_owned())).collect()
     }
 
     /// A copy with some values replaced.
@@ -158,5 +173,15 @@ mod tests {
         for wrong in [&[2, 3][..], &[3, 1, 3], &[1], &[4]] {
             assert_eq!(joined(wrong), None, "{wrong:?}");
         }
+    }
+
+    #[test]
+    fn a_map_may_lack_columns_and_have_unknown_ones() {
+        let row = Cdr::from_values(Column::ALL.map(Column::name));
+        let mut map = row.to_map();
+        assert!(map.len() == COUNT && map.iter().all(|(name, value)| name == value));
+        map.extend(["a", "ended_later", "zz"].map(|name| (name.to_owned(), "x".to_owned())));
+        map.remove("payer");
+        assert_eq!(Cdr::from_map(&map), row.with(&[(Column::Payer, "")]));
     }
 }
