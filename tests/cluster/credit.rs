@@ -129,8 +129,9 @@ fn spend(cents: i64, cut_off: Duration) {
     // The price of one second, which is the billing increment.
     let step = (cents * 10_000 + 59) / 60;
     wait_until("nothing is left, nor kept by a node that was dead", SPENT, || {
-        if active(&cluster) == 0.0 {
-            answered.extend(offer(&pbx, &cluster.sip(), CALLS));
+        // Calls end while the isolated node holds their credit, and the few that remain would take minutes to spend it.
+        if active(&cluster) <= (CALLS / 2) as f64 {
+            answered.extend(offer(&pbx, &cluster.sip(), CALLS / 2));
         }
         balance(cluster.member("fra-1")).is_some_and(|left| left < step)
     });
