@@ -166,7 +166,9 @@ impl Baresip {
 
     /// The most recently received samples, up to the given number of seconds.
     pub fn last_heard(&self, seconds: usize) -> Vec<i16> {
-        let samples = self.recordings().last().map(|path| audio::read_wav(path)).unwrap_or_default();
+        // baresip creates the file before it writes the header.
+        let recording = self.recordings().pop().filter(|path| path.metadata().is_ok_and(|file| file.len() > 0));
+        let samples = recording.map(|path| audio::read_wav(&path)).unwrap_or_default();
         samples[samples.len().saturating_sub(seconds * audio::RATE)..].to_vec()
     }
 
