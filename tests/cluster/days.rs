@@ -80,6 +80,9 @@ fn look(cluster: &mut Cluster<'_>, lab: &Lab) {
     let intervene = ["calls hangup", "accounts suspend", "accounts resume", "trunks disable", "bans lift"];
     commands.retain(|command| command.starts_with("tandem ") && !intervene.iter().any(|verb| command.contains(verb)));
     commands.retain(|command| !IN_PART.contains(&command.as_str()));
+    // These succeed only with a `[backup]` section, a sink or a month to close, which other tests have.
+    let need_more = ["backup now", "doctor", "sinks replay", "invoices close"];
+    commands.retain(|command| !need_more.iter().any(|verb| command.contains(verb)));
     commands.sort();
     commands.dedup();
     assert!(commands.len() > 8, "{commands:?}");

@@ -132,19 +132,18 @@ fn all_nodes_lose_their_tables_and_have_those_of_last_night_back() {
     let sip = cluster.member(FIRST).sip();
     wait_until("the phone is registered", WAIT, || phone.register(&sip, "alice", "alice-secret") == 200);
     let (before, page) = (tables(cluster.member(FIRST)), Page::read("operate/backup.md"));
-    let folder = lab.path("backups");
-    std::fs::create_dir(&folder).expect("the lab's folder is writable");
-    let own = folder.to_string_lossy().into_owned();
-    let there = ("/var/backups/tandem", own.as_str());
-    for command in page.commands("Nightly backup") {
-        cluster.type_at(FIRST, &command, &[there]);
-    }
+    let file = lab.path("tables.backup").to_string_lossy().into_owned();
+    let with_file = |cluster: &mut Cluster<'_>, command: &str| {
+        assert!(page.mentions().iter().any(|mentioned| mentioned == command), "the page lacks `{command}`");
+        cluster.type_at(FIRST, command, &[("FILE", &file)])
+    };
+    with_file(&mut cluster, "tandem backup FILE");
 
     // Some end long before, others when the first nodes have gone, so that there are records in files and in no file yet.
     let mut calls: Vec<String> = OTHERS.iter().flat_map(|name| answered(&cluster, &pbx, name)).collect();
     calls.extend(answered(&cluster, &pbx, FIRST));
     let commands = page.commands("Restore after losing the tables on all nodes");
-    let [is_stopped, status, restoring @ ..] = &commands[..] else { panic!("{commands:?}") };
+    let [is_stopped, status] = &commands[..] else { panic!("{commands:?}") };
     for name in OTHERS {
         cluster.type_at(name, "systemctl stop tandem", &[]);
     }
@@ -165,12 +164,7 @@ fn all_nodes_lose_their_tables_and_have_those_of_last_night_back() {
     }
     cluster.wait_formed();
 
-    let files = std::fs::read_dir(&folder).expect("readable").map(|file| file.expect("readable").file_name());
-    let night = files.map(|name| name.to_string_lossy().into_owned()).next().expect("the backup of last night");
-    for command in restoring {
-        let output = cluster.type_at(FIRST, command, &[there, ("tables-2026-01-01.backup", &night)]);
-        report(&format!("{command}: {}", output.lines().last().unwrap_or_default()));
-    }
+    report(&with_file(&mut cluster, "tandem restore FILE"));
     wait_until("each node has the tables", WAIT, || cluster.members().iter().all(|member| tables(member) == before));
     let members: Vec<&Member> = cluster.members().iter().collect();
     let rows = written(&members, &calls, &LEFT);
