@@ -77,7 +77,9 @@ pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Me
         is_metered || refusal.is_some_and(|refusal| refusal.is_forbidden() || (is_passed && is_for_carrier))
     };
     let contacts = message.values(Name::Contact).filter_map(NameAddr::parse);
-    let mut targets = contacts.filter_map(|contact| numbers::target(env.view, sender.origin(), &contact.parsed_uri()?));
+    // The caller may apply or ignore a `phone-context`, so both readings must be allowed.
+    let readings = |uri: Uri<'_>| [numbers::target(env.view, sender.origin(), &uri), uri.number()];
+    let mut targets = contacts.filter_map(|contact| contact.parsed_uri()).flat_map(readings).flatten();
     let failure = if is_customer { FORBIDDEN } else { UNAVAILABLE };
     if targets.any(is_refused) { Followed::Refused(failure) } else { Followed::No }
 }
