@@ -117,7 +117,9 @@ impl Source {
 
     /// Whether the party is a trunk that needs nothing but this source address to authenticate.
     pub(crate) fn is_identified_by(&self, address: std::net::IpAddr) -> bool {
-        let Some(ingress) = self.trunk().and_then(|trunk| trunk.ingress.as_ref()) else { return false };
+        // Another account may use an address that a customer has merely listed.
+        let trunk = self.trunk().filter(|trunk| !trunk.is_unverified_at(address));
+        let Some(ingress) = trunk.and_then(|trunk| trunk.ingress.as_ref()) else { return false };
         ingress.ha1.is_none() && !self.is_certified() && ingress.from.iter().any(|block| block.holds(address))
     }
 
