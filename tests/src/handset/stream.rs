@@ -20,6 +20,8 @@ const EVENT_KEYS: &str = "0123456789*#ABCD";
 /// The packets for which a key is pressed, and those of the pause after it.
 const PRESSED: usize = 5;
 const PAUSE: usize = 5;
+/// How often the end of an event is retransmitted, at the usual interval (RFC 4733 §2.5.1.4).
+const REPEATED_ENDS: usize = 2;
 
 /// An RTP packet that a handset has received.
 #[derive(Clone, Debug)]
@@ -145,7 +147,7 @@ impl Stream {
     /// Queues a key's events or tones, or silence of the same length, and a pause.
     pub(super) fn press(&mut self, key: char, methods: &[Dtmf]) {
         if methods.contains(&Dtmf::Events) {
-            self.queue.extend((0..PRESSED).map(|interval| Frame::Event(key, interval)));
+            self.queue.extend((0..PRESSED + REPEATED_ENDS).map(|interval| Frame::Event(key, interval)));
         } else {
             let pair = audio::key_frequencies(key);
             let frequencies = if methods.contains(&Dtmf::Tones) { &pair[..] } else { &[] };
@@ -215,10 +217,10 @@ impl Stream {
             }
             Frame::Event(key, interval) => {
                 let code = EVENT_KEYS.find(key).expect("a key of the keypad") as u8;
-                let [high, low] = (((interval + 1) * FRAME) as u16).to_be_bytes();
-                let (end, copies) = if interval + 1 == PRESSED { (0x80, 3) } else { (0, 1) };
+                let [high, low] = (((interval + 1).min(PRESSED) * FRAME) as u16).to_be_bytes();
+                let end = u8::from(interval + 1 >= PRESSED) << 7;
                 let kind = u8::from(interval == 0) << 7 | self.events;
-                (0..copies).for_each(|_| self.send(kind, start - interval * FRAME, &[code, end | 10, high, low]));
+                self.send(kind, start - interval * FRAME, &[code, end | 10, high, low]);
             }
         }
     }

@@ -7,7 +7,7 @@ pub enum Reason {
     Malformed,
     /// The source is neither the signalled nor the latched address.
     Source,
-    /// The packet is late audio on a stream that has switched to another kind of media, such as fax.
+    /// Late audio on a stream that has switched to fax, or the rest of a digit that the media engine has handled.
     Payload,
     /// The stream is on hold: the sending side may not send, or the other side does not receive.
     Held,

@@ -357,6 +357,12 @@ impl Session {
         self.streams.get(usize::from(stream))?.last_event(side)
     }
 
+    /// Drops the remaining packets of each side's last digit, which the media engine has collected or sent. The end of
+    /// a digit is retransmitted (RFC 4733 §2.5.1.4), and the receiver would take one such packet for a key press.
+    pub(crate) fn consume_digits(&mut self, stream: u8) {
+        self.streams.get_mut(usize::from(stream)).into_iter().for_each(Stream::consume_digits);
+    }
+
     /// The highest sequence number of the side's current RTP stream.
     pub(crate) fn last_sequence(&self, side: Side, stream: u8) -> Option<u16> {
         self.streams.get(usize::from(stream))?.last_sequence(side)

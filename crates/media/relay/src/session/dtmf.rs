@@ -1,4 +1,4 @@
-//! Counts the DTMF digits that pass as RFC 4733 events. The packets themselves pass unchanged.
+//! Tracks the DTMF digits that a party sends as RFC 4733 events.
 
 use super::rtp::u32_at;
 use primitives::clock::Instant;
@@ -12,6 +12,8 @@ pub(super) struct Digits {
     /// The last packet of a digit: its arrival time, its code, and the RTP timestamp of the digit's start, which all
     /// its packets carry (RFC 4733 §2.2.2).
     last: Option<(Instant, u8, u32)>,
+    /// The media engine has handled the last digit, so its remaining packets are not relayed.
+    is_consumed: bool,
 }
 
 impl Digits {
@@ -21,6 +23,21 @@ impl Digits {
         if self.last.replace((now, code, timestamp)).is_none_or(|(.., last)| last != timestamp) {
             self.count = self.count.saturating_add(1);
         }
+    }
+
+    pub(super) const fn consume(&mut self) {
+        self.is_consumed = self.last.is_some();
+    }
+
+    pub(super) const fn is_consumed(&self) -> bool {
+        self.is_consumed
+    }
+
+    /// Whether a telephone-event packet belongs to the consumed digit. The marker begins a new digit even with the same
+    /// timestamp, because some senders replay captured packets.
+    pub(super) fn continues_consumed(&mut self, timestamp: u32, has_marker: bool) -> bool {
+        self.is_consumed &= !has_marker && self.last.is_some_and(|(.., last)| last == timestamp);
+        self.is_consumed
     }
 
     pub(super) const fn last(&self) -> Option<(Instant, u8, u32)> {

@@ -262,6 +262,10 @@ impl Stream {
         self.parties[side.index()].digits.last()
     }
 
+    pub(super) fn consume_digits(&mut self) {
+        self.parties.iter_mut().for_each(|party| party.digits.consume());
+    }
+
     pub(super) const fn may_send(&self, side: Side) -> bool {
         self.parties[side.index()].sends
     }
@@ -448,15 +452,18 @@ impl Party {
         let payload = self.payload(header.payload_type);
         let kind = payload.map_or(PayloadKind::Other, |payload| payload.kind);
         let jitter_clock_hz = payload.filter(|_| kind == PayloadKind::Audio).map_or(0, |payload| payload.clock_hz);
-        let is_event = kind == PayloadKind::TelephoneEvent;
+        let (is_event, has_marker) = (kind == PayloadKind::TelephoneEvent, packet[1] & 0x80 != 0);
         if self.continuity.has_paused(now) {
-            let has_marker = packet[1] & 0x80 != 0 && !is_event && self.reception.ssrc() == Some(header.ssrc);
+            let has_marker = has_marker && !is_event && self.reception.ssrc() == Some(header.ssrc);
             self.continuity.end_pause(now, has_marker, self.reception.missing_before(&header));
         }
         self.continuity.record(now, &header, is_event);
         self.reception.record(now, &header, packet.len(), jitter_clock_hz);
         match kind {
             PayloadKind::Audio => self.payload = Some(header.payload_type),
+            PayloadKind::TelephoneEvent if self.digits.continues_consumed(header.timestamp, has_marker) => {
+                return Err(Reason::Payload);
+            }
             PayloadKind::TelephoneEvent => self.digits.record(now, header.timestamp, header.payload_of(packet)),
             PayloadKind::Other => {}
         }

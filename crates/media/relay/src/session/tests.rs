@@ -183,6 +183,21 @@ fn what_was_not_negotiated_passes_from_where_the_party_is() {
 }
 
 #[test]
+fn rest_of_a_consumed_digit_is_dropped_and_kept_from_the_kernel() {
+    const MARKER: u8 = 0x80;
+    let is_direct = |session: &Session| session.direct(Side::A, 0).expect("latched").payload_types & 1 << 101 != 0;
+    for next in [digit(101, 2), digit(MARKER | 101, 1)] {
+        let mut session = session();
+        to_a(&mut session, 1, A, &digit(101, 1));
+        session.consume_digits(0);
+        assert_eq!(to_a(&mut session, 2, A, &digit(101, 1)), Verdict::Drop(Reason::Payload));
+        assert!(!is_direct(&session));
+        assert_eq!(to_a(&mut session, 3, A, &next), forward(Component::Rtp, address(B)));
+        assert!(is_direct(&session));
+    }
+}
+
+#[test]
 fn digits_with_a_number_of_the_senders_own_get_the_one_that_the_other_side_knows() {
     let mut session = session();
     let mut own = update(Side::A);

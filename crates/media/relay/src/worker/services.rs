@@ -105,7 +105,7 @@ impl Worker {
 
     pub(super) fn command_engine(&mut self, now: Instant, id: SessionId, command: EngineCommand) {
         let Some(slot) = self.slots.by_id(id) else { return };
-        let mut load = self.load;
+        let (mut load, served) = (self.load, slot.served_stream());
         match command {
             EngineCommand::Configure(None) => {
                 slot.flush_frames();
@@ -131,6 +131,7 @@ impl Worker {
                 slot.drive(now, &mut self.tally, |engine, _| engine.play(now, to.index(), playback));
             }
         }
+        slot.resume_relaying(served);
         slot.service.iter_mut().for_each(|service| service.engine.enter_room(&self.handle.shared.rooms));
         self.timers.arm(slot);
         self.report_load(load);
@@ -160,7 +161,9 @@ impl Worker {
             let Some(Reverse((due, id))) = self.timers.0.pop() else { break };
             let Some(slot) = self.slots.by_id(id) else { continue };
             if slot.service.as_mut().and_then(|service| service.armed.take_if(|armed| *armed == due)).is_some() {
+                let served = slot.served_stream();
                 slot.drive(now, &mut self.tally, |engine, out| engine.handle_timeout(now, out));
+                slot.resume_relaying(served);
                 slot.deliver_frames(now);
                 if let (Some(service), Some(send)) = (&mut slot.service, self.handle.shared.links.get()) {
                     std::iter::from_fn(|| service.engine.poll_link_frame()).for_each(send);
@@ -199,6 +202,18 @@ impl Slot {
         self.service = Some(Box::new(Service { engine, armed: None, packet: Vec::new() }));
     }
 
+    /// The stream whose packets the engine sends instead of the relay.
+    fn served_stream(&self) -> Option<u8> {
+        self.service.as_ref().filter(|service| !service.engine.is_passive()).map(|service| service.engine.plan().stream)
+    }
+
+    /// Takes over the stream that was `served`, if the engine no longer sends it.
+    fn resume_relaying(&mut self, served: Option<u8>) {
+        if let Some(stream) = served.filter(|_| self.served_stream() != served) {
+            self.session.consume_digits(stream);
+        }
+    }
+
     fn deliver_frames(&mut self, now: Instant) {
         let Self { service: Some(service), listeners: Some(listeners), .. } = self else { return };
         std::iter::from_fn(|| service.engine.poll_frame(now)).for_each(|frame| listeners.deliver(&frame));
@@ -229,7 +244,7 @@ impl Slot {
             Some(packet) => engine.handle_packet(now, from, &packet, out),
             None => engine.handle_rtcp(now, from, packet),
         });
-        self.service.as_ref().is_some_and(|service| !service.engine.is_passive())
+        self.served_stream().is_some()
     }
 
     /// Calls the engine, if there is one, and sends its output.

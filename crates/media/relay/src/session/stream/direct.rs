@@ -2,7 +2,7 @@
 
 use super::Stream;
 use crate::session::Direct;
-use crate::{Protocol, Side};
+use crate::{Payload, PayloadKind, Protocol, Side};
 
 /// The payload types 64 to 95, which with the marker bit look like RTCP (RFC 5761 §4).
 const LIKE_RTCP: u128 = (u32::MAX as u128) << 64;
@@ -21,8 +21,9 @@ impl Stream {
             return None;
         }
         let Ok((to, None)) = to.places() else { return None };
-        let renumbered = from.payloads.iter().filter(|payload| payload.forward_as != payload.number);
-        let excluded = renumbered.fold(LIKE_RTCP, |bits, payload| bits | 1 << (payload.number & 0x7f));
+        let may_drop = |payload: &Payload| payload.kind == PayloadKind::TelephoneEvent && from.digits.is_consumed();
+        let changed = from.payloads.iter().filter(|payload| payload.forward_as != payload.number || may_drop(payload));
+        let excluded = changed.fold(LIKE_RTCP, |bits, payload| bits | 1 << (payload.number & 0x7f));
         Some(Direct { source: from.rtp.latched()?, to, payload_types: !excluded })
     }
 
