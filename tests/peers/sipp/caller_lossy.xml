@@ -25,7 +25,8 @@
     </action>
   </send>
   <pause/>
-  <send retrans="500" start_txn="bye">
+  <!-- Only its responses get lost: a node that sees no retransmission for 9 s forgets the ended call. -->
+  <send retrans="500" start_txn="bye" lost="0">
     <![CDATA[
       BYE @again@
       CSeq: 2 BYE

@@ -138,6 +138,8 @@ pub(crate) struct Core {
     pub(crate) held: Option<Box<Event>>,
     /// The call has ended and freed its state, and only remains to answer retransmissions.
     pub(crate) rests: bool,
+    /// A party has retransmitted its BYE, so our responses to it get lost.
+    pub(crate) has_repeated_bye: bool,
     pub(crate) audio: Option<Box<audio_log::AudioLog>>,
     /// The call was ended because credit ran out.
     pub(crate) has_run_dry: bool,

@@ -122,6 +122,7 @@ fn request(core: &mut Core, env: &Env<'_>, mut message: Message, flow: &Flow) ->
         let action = server.handle_request(env.now.mono, method);
         let (outline, to) = (server.outline, server.to);
         if action != Action::Deliver {
+            core.has_repeated_bye |= method == Method::Bye;
             core.perform(action, outline, to);
             return None;
         }

@@ -20,8 +20,12 @@ use primitives::clock::Instant;
 use sip::Method;
 use std::time::Duration;
 
-/// How long a finished call keeps answering retransmissions. After T4 plus T2, no message can still be in flight.
+/// How long a finished call keeps answering retransmissions. A peer that misses a response sends four in this time.
 const LINGER: Duration = Duration::from_secs(9);
+
+/// The same once a BYE was retransmitted: all of timer J (RFC 3261 §17.2.2). For every call, it would triple the memory
+/// of ended calls.
+const LINGER_AFTER_LOSS: Duration = Duration::from_secs(32);
 
 /// The overall timeout for clearing. It is longer than any chain of transactions.
 const TIMEOUT: Duration = Duration::from_secs(150);
@@ -35,9 +39,7 @@ pub(crate) struct Clearing {
     /// The final CDR row, held until the media statistics arrive or until `figures_until`.
     row: Option<FinalRow>,
     figures_until: Instant,
-    /// Until when the ended call stays to answer retransmissions, if it still has transactions.
-    linger_until: Instant,
-    timeout_at: Instant,
+    ended_at: Instant,
     /// A BYE to the caller that must wait for the ACK of our 200 (RFC 3261 §15).
     bye_waits: Option<ByeReason>,
 }
@@ -136,24 +138,23 @@ impl Clearing {
         let freeing = core.resources.free_media(&mut core.out);
         core.shed();
         let now = env.now.mono;
-        let mut state = Box::new(Self {
-            row,
-            figures_until: now + env.settings.max_figures,
-            linger_until: now + LINGER,
-            timeout_at: now + TIMEOUT,
-            bye_waits,
-        });
+        let mut state = Box::new(Self { row, figures_until: now + env.settings.max_figures, ended_at: now, bye_waits });
         if !freeing {
             state.write_row(core);
         }
         state.settle(core, env)
     }
 
+    /// Until when the ended call stays to answer retransmissions, if it still has transactions.
+    fn linger_until(&self, core: &Core) -> Instant {
+        self.ended_at + if core.has_repeated_bye { LINGER_AFTER_LOSS } else { LINGER }
+    }
+
     pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
         let figures = self.row.is_some().then_some(self.figures_until);
         // An unfinished transaction has its own timer.
-        let linger = (!core.tx.is_needed() && !core.resources.is_waiting()).then_some(self.linger_until);
-        figures.into_iter().chain(linger).chain([self.timeout_at]).min()
+        let linger = (!core.tx.is_needed() && !core.resources.is_waiting()).then_some(self.linger_until(core));
+        figures.into_iter().chain(linger).chain([self.ended_at + TIMEOUT]).min()
     }
 
     pub(super) fn on_event(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
@@ -225,8 +226,8 @@ impl Clearing {
         if !waits {
             core.rest();
         }
-        let lingers = !core.tx.is_empty() && env.now.mono < self.linger_until;
-        if (waits || lingers) && env.now.mono < self.timeout_at {
+        let lingers = !core.tx.is_empty() && env.now.mono < self.linger_until(core);
+        if (waits || lingers) && env.now.mono < self.ended_at + TIMEOUT {
             return State::Clearing(self);
         }
         debug_assert!(core.resources.is_balanced(), "a call that is over holds nothing");

@@ -100,3 +100,19 @@ fn a_checkpoint_has_no_room_to_spare() {
     let checkpoint = world.node.calls[0].checkpoint(world.now);
     assert!(checkpoint.len() > 500 && checkpoint.capacity() == checkpoint.len(), "{}", checkpoint.capacity());
 }
+
+#[test]
+fn ended_call_is_kept_for_timer_j_only_if_its_bye_is_retransmitted() {
+    for (copies, seconds) in [(1, 9), (2, 32)] {
+        let mut world = talking(Duration::from_secs(10));
+        world.agents[0].hang_up(world.now);
+        let from = world.agents[0].address;
+        for (to, bye) in world.agents[0].drain() {
+            (0..copies).for_each(|_| world.net.send(world.now.mono, from, to, bye.clone()));
+        }
+        world.run_for(Duration::from_secs(seconds - 1));
+        assert!(world.node.calls.iter().any(call::Call::is_lingering), "{}", world.trace());
+        world.run_for(Duration::from_secs(2));
+        world.assert_settled();
+    }
+}
