@@ -155,6 +155,8 @@ pub(crate) struct FaultImpact {
     pub(crate) carried: u64,
     /// Of those, calls of which both copies may be gone, at most.
     pub(crate) at_risk: u64,
+    /// When the first killed node was gone.
+    pub(crate) killed_at: Option<jiff::Timestamp>,
 }
 
 impl FaultImpact {
@@ -171,7 +173,7 @@ fn calls(cluster: &Cluster<'_>, name: &str) -> u64 {
 fn kill(cluster: &mut Cluster<'_>, name: String) -> FaultImpact {
     let carried = calls(cluster, &name);
     cluster.kill(&name);
-    FaultImpact { dead: vec![name], carried, at_risk: 0 }
+    FaultImpact { dead: vec![name], carried, at_risk: 0, killed_at: Some(jiff::Timestamp::now()) }
 }
 
 /// Calls that a node has begun to take over since it was started.
@@ -219,7 +221,12 @@ fn kill_both(cluster: &mut Cluster<'_>, leader: &str) -> FaultImpact {
     let (carried, copies) = (calls(cluster, &one), calls(cluster, &other));
     cluster.kill(&one);
     cluster.kill(&other);
-    FaultImpact { dead: vec![one, other], carried: carried + copies, at_risk: 0 }
+    FaultImpact {
+        dead: vec![one, other],
+        carried: carried + copies,
+        at_risk: 0,
+        killed_at: Some(jiff::Timestamp::now()),
+    }
 }
 
 /// Waits until the calls of a dead node have been led elsewhere and every call has a copy again.

@@ -105,6 +105,13 @@ impl Verdict {
         self.expected().saturating_sub(self.callers.len() as u64)
     }
 
+    /// The calls of a killed node whose callee answered afterwards. Callers cannot tell: a call that was answered just
+    /// before the kill also gets its 200 from another node.
+    fn answered_after_takeover(&self) -> usize {
+        let moved = self.callers.values().flatten().filter(|row| row.takeovers > Some(0));
+        moved.filter(|row| row.answered.parse().ok() > self.met.killed_at).count()
+    }
+
     /// For how long new calls failed.
     fn dark_ms(&self) -> u64 {
         self.heard.failed_between_ms.map_or(0, |(first, last)| last - first)
@@ -169,7 +176,8 @@ impl Verdict {
                 let led: f64 = cluster.members().iter().map(led).sum();
                 // The second of two nodes that die takes its count along.
                 let known = matches!(fault, Fault::KillFollower | Fault::KillLeader);
-                assert!(!known || led >= heard.rescued as f64, "{led} of {} were counted: {}", heard.rescued, why());
+                let rerouted = self.answered_after_takeover();
+                assert!(!known || led >= rerouted as f64, "{led} of {rerouted} were counted: {}", why());
             }
         }
         if size.exact {

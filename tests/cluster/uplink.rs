@@ -230,7 +230,12 @@ pub(crate) fn with_ports<'l>(lab: &'l Lab, capacities: &[(&str, u16)]) -> Cluste
 fn calls_of_a_failed_node_that_do_not_fit_on_one_node_go_to_another() {
     let lab = Lab::shared();
     let (mut cluster, pbx, carrier) = wide_of(&lab, with_ports(&lab, &[("fra-1", 1)]));
-    let calls = answered(&cluster, &pbx, "lon-1");
+    let mut calls = Vec::new();
+    // The calls of one burst may all have the same standby.
+    wait_until("fra-1 is the standby of more calls than fit", WAIT, || {
+        calls.extend(answered(&cluster, &pbx, "lon-1"));
+        cluster.member("fra-1").metric("tandem_checkpoints_kept", "") > 1.0
+    });
     cluster.kill("lon-1");
     let counts = || ["fra-1", "ams-1"].map(|name| calls_at(cluster.member(name)));
     assert!(eventually(WAIT, || counts() == [1, calls.len() - 1]), "{:?}\n{}", counts(), cluster.logs());

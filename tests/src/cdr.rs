@@ -28,6 +28,7 @@ pub struct Cdr {
     pub ended_by: String,
     pub reason: String,
     pub codec: String,
+    pub takeovers: Option<u32>,
     pub ingress_call_id: String,
     pub egress_call_id: String,
     #[serde(default)]
