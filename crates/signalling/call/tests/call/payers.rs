@@ -197,7 +197,11 @@ fn a_redirect_that_is_passed_to_a_carrier_is_screened_or_followed() {
         call(world, "3125550100")
     };
     assert_eq!(redirected(unpriced(), "+14155550123").agents[0].seen.finals, [302]);
-    assert_eq!(redirected(unpriced(), "+19765550100").agents[0].seen.finals, [403]);
+    assert_eq!(redirected(unpriced(), "4155550123;phone-context=+1").agents[0].seen.finals, [302]);
+    // The carrier may apply or ignore a context.
+    for forbidden in ["+19765550100", "5550100;phone-context=+1976", "19765550100;phone-context=+882"] {
+        assert_eq!(redirected(unpriced(), forbidden).agents[0].seen.finals, [403], "{forbidden}");
+    }
     assert_eq!(charged(&redirected(tables("", ""), "+19005550100")), "acme 0.01, bravo 3");
 }
 
