@@ -16,7 +16,7 @@ const RETURN_MS: u64 = 5_000;
 fn pjsua2_goes_on_with_another_node_as_caller_and_as_callee() {
     let lab = Lab::alone();
     let sites = Sites::start(&lab);
-    outlive(&lab, sites, &[], PAUSE_MS);
+    outlive(&lab, sites, Stop::Kill, &[], PAUSE_MS);
 }
 
 #[test]
@@ -24,7 +24,22 @@ fn encrypted_calls_go_on_with_another_node() {
     let lab = Lab::alone();
     let sites = Sites::start(&lab);
     require_keys(&sites);
-    outlive(&lab, sites, &["--encrypted", "alice,bob"], PAUSE_MS);
+    outlive(&lab, sites, Stop::Kill, &["--encrypted", "alice,bob"], PAUSE_MS);
+}
+
+/// The draining node still relays, and PJSIP sends to the source of the first packet after a re-INVITE.
+#[test]
+fn phones_that_latch_onto_a_draining_relay_keep_their_audio() {
+    let lab = Lab::alone();
+    outlive(&lab, Sites::start(&lab), Stop::Drain, &[], PAUSE_MS);
+}
+
+#[test]
+fn calls_of_encrypting_phones_keep_their_audio_in_a_drain() {
+    let lab = Lab::alone();
+    let sites = Sites::start(&lab);
+    require_keys(&sites);
+    outlive(&lab, sites, Stop::Drain, &["--encrypted", "alice,bob"], PAUSE_MS);
 }
 
 /// They accept no connections, and none of theirs outlives the node.
@@ -38,7 +53,7 @@ fn calls_of_phones_over_tls_go_on_where_these_register_again() {
     let order = carrier.into_iter().chain(others).map(|member| SocketAddr::new(member.node().ip(), TLS));
     let at = SocketAddr::new(lab.host(INGRESS), TLS);
     load_balancer::open(at, order.collect());
-    outlive(&lab, sites, &["--encrypted", "alice,bob", "--tls", &at.to_string()], RETURN_MS);
+    outlive(&lab, sites, Stop::Kill, &["--encrypted", "alice,bob", "--tls", &at.to_string()], RETURN_MS);
 }
 
 /// Their lines take encrypted audio alone.
@@ -54,12 +69,22 @@ fn require_keys(sites: &Sites<'_>) {
     sites.cluster.wait_revision(revision, LIMIT);
 }
 
-/// Each calls the other one, and the node that carries both calls dies.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stop {
+    Kill,
+    Drain,
+}
+
+/// Each calls the other one, and `stop` ends the node that carries both calls.
 #[track_caller]
-fn outlive(lab: &Lab, mut sites: Sites<'_>, more: &[&str], pause_ms: u64) {
+fn outlive(lab: &Lab, mut sites: Sites<'_>, stop: Stop, more: &[&str], pause_ms: u64) {
     let mut phones = Phones::start(lab, Some(&sites.sip()), "outlive", more);
     phones.wait_for("up");
-    sites.kill(2);
+    sites.wait_protected(2);
+    match stop {
+        Stop::Kill => sites.cluster.kill(&sites.carrier),
+        Stop::Drain => sites.cluster.stop(&sites.carrier),
+    }
     let dead = sites.sip();
     let seen = phones.end();
     assert_eq!(seen.get("error"), None, "{seen}\n{}", sites.cluster.logs());
@@ -67,8 +92,13 @@ fn outlive(lab: &Lab, mut sites: Sites<'_>, more: &[&str], pause_ms: u64) {
         let codes = seen["registration"][phone].as_array().expect("a list");
         assert_eq!(codes.last(), Some(&json!(200)), "{seen}");
     }
-    assert_eq!(seen["moved"], json!([1, 1, 1, 1]), "re-INVITEs of each party: {seen}");
-    assert!(!seen["moved_to"].to_string().contains(&dead), "by the dead: {seen}");
+    // One re-INVITE moves a party. Two more restart its media if the previous relay still forwards.
+    assert!(
+        (0..4).all(|party| matches!(seen["moved"][party].as_u64(), Some(1 | 3))),
+        "re-INVITEs of each party: {seen}"
+    );
+    // A draining node still forwards SIP.
+    assert!(stop == Stop::Drain || !seen["moved_to"].to_string().contains(&dead), "by the dead: {seen}");
     let pauses = seen["pause_ms"].as_array().expect("a list");
     let is_short = pauses.iter().all(|pause| pause.as_u64().is_some_and(|ms| ms <= pause_ms));
     timing::target(is_short, &format!("pjsua2: audio paused for {pauses:?} ms"));

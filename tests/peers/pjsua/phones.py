@@ -50,6 +50,11 @@ class Call(pj.Call):
         self.player = None
         # Where re-INVITEs came from that were answered with 200.
         self.moved = []
+        self.reinvite_delay = 0
+
+    def onCallRxOffer(self, prm):
+        # Stands for network delay: the other phone sends through the previous relay for a little longer.
+        time.sleep(self.reinvite_delay)
 
     def onCallTsxState(self, prm):
         changed = prm.e.body.tsxState
@@ -404,29 +409,35 @@ class Ear:
         self.last = time.monotonic()
         self.pause = 0
         self.moved_and_heard = False
+        self.unmoved_at = self.last
 
     def look(self):
         now = time.monotonic()
         try:
             count = self.call.packets_heard()
+            source = self.call.getMedTransportInfo(0).srcRtpName.rpartition(":")[0]
+            signalled = self.call.getStreamInfo(0).remoteRtpAddress.rpartition(":")[0]
         except pj.Error:
             return
+        if not self.call.moved or source != signalled:
+            self.unmoved_at = now
         # A new stream counts from the start again.
         if count and count != self.count:
             self.pause = max(self.pause, now - self.last)
             self.last = now
-            self.moved_and_heard = bool(self.call.moved)
+            self.moved_and_heard = now - self.unmoved_at > 0.5
         self.count = count
 
 
 def outlive(stage):
-    """Each phone calls the other; somebody kills the node when we say that we are up; the calls go on, and one is ended by
+    """Each phone calls the other; the test kills or drains the node when we say that we are up; the calls go on, and one is ended by
     its caller, the other one by its callee."""
     calls = {}
     for caller, callee in (("alice", "bob"), ("bob", "alice")):
         calls[caller] = stage.connect(caller, callee)
         for call, name in zip(calls[caller], ("spoken-by-caller", "spoken-by-callee")):
             call.player = stage.play(name, call)
+            call.reinvite_delay = 0.05
     ears = [Ear(call) for pair in calls.values() for call in pair]
     # A jitter buffer that nothing reads from fills up before and between the recordings.
     for ear in ears:

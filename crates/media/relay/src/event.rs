@@ -28,6 +28,8 @@ pub enum Event {
     /// The gaps in the audio from sides A and B. Sent when one has ended, has lasted for [`crate::Options::unheard`], or
     /// is open at the release.
     Gaps([Gaps; 2]),
+    /// After a takeover, neither party sends its RTP here. They may have returned to the previous relay.
+    Missing,
     /// The statistics so far, on request.
     Measured(Box<Stats>),
     /// A side sends packets but none can be decrypted, because it uses other keys than it signalled, or no encryption.

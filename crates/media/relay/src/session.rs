@@ -1,6 +1,7 @@
 //! The pure core of a media session, which decides where each packet goes. No sockets, no clock, and no allocation on
 //! the packet path.
 
+mod arrival;
 mod continuity;
 mod dtmf;
 mod guard;
@@ -17,6 +18,7 @@ mod rtp;
 mod stream;
 
 use crate::{Component, Event, Reason, Side, Update};
+use arrival::Arrival;
 use dtls::Identity;
 use handshake::Outcome;
 use monitor::Monitor;
@@ -115,6 +117,7 @@ pub struct Session {
     silence_reported: Instant,
     lost_reported: u64,
     monitor: Monitor,
+    arrival: Option<Box<Arrival>>,
     /// The hosts from which the two parties are expected to send media.
     hosts: Option<[IpAddr; 2]>,
     /// Whether the relay terminates encryption for any side.
@@ -135,6 +138,7 @@ impl Session {
             silence_reported: now,
             lost_reported: 0,
             monitor,
+            arrival: None,
             hosts,
             is_guarded: false,
             own,
@@ -184,6 +188,7 @@ impl Session {
         let (both, audio) = (self.expects_both(), self.audio());
         if update.resumes && !self.own.is_answered {
             self.watch_takeover(now);
+            self.arrival = Some(Box::default());
         }
         self.own.is_answered |= update.resumes;
         self.own.is_resumed |= update.resumes;

@@ -398,8 +398,12 @@ impl Worker {
         for slot in self.slots.iter_mut() {
             self.tally.lost += slot.session.take_lost();
             let (session, unheard) = (&mut slot.session, self.handle.shared.options.unheard);
-            let due =
-                [session.poll_gaps(now, unheard), session.poll_unreadable(now, unheard), session.handle_timeout(now)];
+            let due = [
+                session.poll_gaps(now, unheard),
+                session.poll_unreadable(now, unheard),
+                session.poll_missing(now),
+                session.handle_timeout(now),
+            ];
             for event in due.into_iter().flatten() {
                 (slot.events)(event);
             }

@@ -209,6 +209,7 @@ fn events(call: CallRef) -> Events {
             Event::FirstPacket { .. } => return,
             Event::Silence { quiet } => Input::MediaSilent { quiet },
             Event::Gaps(gaps) => Input::MediaGaps(gaps.map(|it| Gaps { ended_ms: it.ended_ms, open_ms: it.open_ms })),
+            Event::Missing => Input::MediaMissing,
             Event::Unreadable { side } => Input::MediaUnreadable(media_side(side)),
             Event::Progress { side, stream, progress } => {
                 Input::MediaProgress { side: media_side(side), stream: stream.into(), progress }

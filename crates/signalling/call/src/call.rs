@@ -96,6 +96,7 @@ impl Call {
             Input::MediaMeasured(stats) if matches!(self.state, State::Transferring(_)) && stats.has_packets() => {
                 core.audio.get_or_insert_default().measured = Some(stats);
             }
+            Input::MediaMissing => event = self.restart_media(&env, None),
             Input::MediaUnreadable(_) => event = self.on_undecryptable(),
             Input::MediaSilent { quiet } => event = Some(Event::MediaSilent { since: ago(env.now, quiet) }),
             Input::MediaFreed(stats) => {
@@ -166,6 +167,14 @@ impl Call {
     /// Ends the call for a rule that it breaks, unless it has since been transferred to an emergency number.
     fn enforce(&self, reason: &'static str) -> Option<Event> {
         (!self.core.has_emergency_service()).then_some(Event::Hangup { reason })
+    }
+
+    /// A busy call does nothing, because the relay repeats its report.
+    fn restart_media(&mut self, env: &Env<'_>, requester: Option<MediaSide>) -> Option<Event> {
+        (self.is_quiet() && self.is_ready()).then(|| {
+            self.moving = Some(Moving::restart(&mut self.core, env, requester));
+            Event::Timer
+        })
     }
 
     fn on_undecryptable(&self) -> Option<Event> {
@@ -310,6 +319,13 @@ impl Call {
             self.core.events.extend(next.take());
         }
         while let Some(event) = next.take().or_else(|| self.next_event(env)) {
+            if let Event::Request(request) = &event
+                && Moving::is_restart_request(&self.core, request)
+            {
+                self.core.refuse(env, request.server, 200);
+                next = self.restart_media(env, Some(request.side));
+                continue;
+            }
             let state = std::mem::replace(&mut self.state, State::Over);
             self.state = match (state, &mut self.moving) {
                 (State::Connected(call), Some(moving)) => moving.on_event(&mut self.core, env, call, event),

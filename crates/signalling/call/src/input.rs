@@ -64,6 +64,8 @@ pub enum Input {
     MediaGaps([Gaps; 2]),
     /// Answers [`crate::effect::Event::Transferring`] with the statistics so far.
     MediaMeasured(Box<MediaStats>),
+    /// After a takeover, neither party sends its RTP to this node.
+    MediaMissing,
     /// This side sends media that cannot be decrypted.
     MediaUnreadable(MediaSide),
     /// RTP timeout: no side that should send has done so within the relay's limit.

@@ -1,5 +1,6 @@
 //! Behaviour of a session, packet by packet, without a socket.
 
+mod arrival;
 mod gaps;
 mod silence;
 

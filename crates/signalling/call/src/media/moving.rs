@@ -47,6 +47,12 @@ impl Media {
         narrowed.or_else(|_| self.write_offer(to, &session, &None, true)).ok()
     }
 
+    /// The SDP last sent to a side, with all streams inactive. It is not stored, so the next offer resumes the session,
+    /// also on another node.
+    pub(crate) fn inactive_offer(&mut self, to: MediaSide) -> Option<Bytes> {
+        self.legs[to.index()].local.interpose_inactive()
+    }
+
     /// Applies the SDP answer from side `from` to an offer that we generated: [`Self::repeat`] or a session refresh. It
     /// may also answer a pending offer of the other side.
     pub(crate) fn repeated(&mut self, out: &mut VecDeque<Effect>, from: MediaSide, body: &Bytes) -> Result<(), Error> {

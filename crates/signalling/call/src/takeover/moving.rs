@@ -5,8 +5,9 @@
 //! time at which the call was last known to be up, so that a further failure does not bill the time since.
 
 use crate::context::Env;
-use crate::core::Core;
 use crate::core::event::{Event, Incoming};
+use crate::core::transactions::Purpose;
+use crate::core::{Core, Request};
 use crate::dialog::bye::ByeReason;
 use crate::dialog::{ack, local, replaces};
 use crate::effect::{Effect, Event as Count, MediaSide, Point, SIDES};
@@ -26,6 +27,12 @@ use std::time::Duration;
 
 /// How long to wait for the ACK of a resent 200 before re-inviting the caller.
 const GRACE: Duration = Duration::from_millis(500);
+
+/// How long RTP may still be on its way through the previous relay after its sender has paused.
+const IN_FLIGHT: Duration = Duration::from_millis(200);
+
+/// The body of the OPTIONS that asks a linked call to restart its media. Earlier releases ignore it.
+const RESTART: &[u8] = b"restart media\n";
 
 /// The CDR reason for a call that ended while its node was down.
 pub(super) const ENDED_WHILE_DOWN: &str = "ended_while_down";
@@ -124,6 +131,29 @@ impl Moving {
         let legs = [TakeoverReinvite::new(MediaSide::A, env.now.mono), TakeoverReinvite::default()];
         // If the caller does not move, the call ends at its answer time, because no audio has flowed.
         Box::new(Self { heard: Now::default(), legs, ..Self::default() })
+    }
+
+    /// Pauses and resumes the media of parties that have returned to the previous relay, because its RTP was the first
+    /// to reach them. Another plain re-INVITE would end the same way while either of them still sends there.
+    ///
+    /// A linked call is asked to restart its party at the same time, unless it is the `requester`.
+    pub(crate) fn restart(core: &mut Core, env: &Env<'_>, requester: Option<MediaSide>) -> Box<Self> {
+        let mut moving = Box::new(Self { heard: env.now, ..Self::default() });
+        for side in SIDES.into_iter().filter(|side| Some(*side) != requester) {
+            if core.leg(side).is_some_and(|leg| leg.flow.is_between_calls() && !leg.is_local()) {
+                let request = Request::new(env, "OPTIONS", Purpose::FireAndForget, RESTART);
+                core.request(env, side, Request { content_type: "text/plain", ..request }, |_| {});
+            } else {
+                moving.legs[side.index()] = TakeoverReinvite::pause(side, env.now.mono);
+            }
+        }
+        moving
+    }
+
+    /// Whether a linked call asks for [`Self::restart`].
+    pub(crate) fn is_restart_request(core: &Core, Incoming { side, message, .. }: &Incoming) -> bool {
+        let is_linked = core.leg(*side).is_some_and(|leg| leg.flow.is_between_calls());
+        is_linked && message.method() == Method::Options && message.body() == RESTART
     }
 
     /// Whether both legs have moved to this node.
@@ -280,6 +310,9 @@ impl Moving {
         result: Result<(), (MediaSide, NotMoved)>,
     ) -> State {
         let Err((side, why)) = result else {
+            if !self.legs.iter().any(TakeoverReinvite::is_pausing) {
+                self.legs.iter_mut().for_each(|leg| leg.resume_by(env.now.mono + IN_FLIGHT));
+            }
             if self.legs[MediaSide::A.index()].is_done() {
                 self.pass_answer(core, env);
             }

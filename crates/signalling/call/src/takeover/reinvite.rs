@@ -8,7 +8,7 @@ use crate::context::Env;
 use crate::core::event::Loss;
 use crate::core::transactions::Purpose;
 use crate::core::{Core, Request, trunk_rules};
-use crate::dialog::{abandoned_invite, glare};
+use crate::dialog::{abandoned_invite, ack, glare};
 use crate::effect::{Effect, Event as Count, MediaSide, Moved};
 use bytes::Bytes;
 use primitives::clock::Instant;
@@ -28,6 +28,9 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The longest Retry-After that is honoured.
 const LONGEST_PAUSE: Duration = Duration::from_secs(32);
 
+/// How long a party stays inactive if the other one does not respond to its pause.
+const LONGEST_INACTIVE: Duration = Duration::from_secs(2);
+
 /// The time without a response after which a party is assumed to have had no audio since the takeover.
 const MISSING: Duration = Duration::from_secs(5);
 
@@ -35,6 +38,7 @@ const MISSING: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TakeoverReinvite {
     side: MediaSide,
+    kind: Kind,
     pub(super) stage: Stage,
     began: Instant,
     /// The party may have registered at another node while the takeover was postponed.
@@ -49,6 +53,16 @@ pub(crate) struct TakeoverReinvite {
     /// An ACK that the party may have missed: the CSeq of its INVITE, and its body. It is sent before each takeover
     /// re-INVITE, because a party still waiting for the ACK accepts no other INVITE.
     pub(super) owed: Option<(u32, Bytes)>,
+}
+
+/// What the re-INVITE asks of the party.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Kind {
+    #[default]
+    Move,
+    /// To stop its media with `a=inactive`. The session state and the relay do not change.
+    Pause,
+    Resume,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -78,6 +92,21 @@ pub(crate) enum NotMoved {
 impl TakeoverReinvite {
     pub(crate) fn new(side: MediaSide, at: Instant) -> Self {
         Self { side, stage: Stage::Due(at), began: at, ..Self::default() }
+    }
+
+    pub(super) fn pause(side: MediaSide, at: Instant) -> Self {
+        Self { kind: Kind::Pause, ..Self::new(side, at) }
+    }
+
+    pub(super) fn is_pausing(&self) -> bool {
+        self.kind == Kind::Pause && !self.is_done()
+    }
+
+    /// Brings the end of the party's pause forward, if it has accepted one.
+    pub(super) fn resume_by(&mut self, latest: Instant) {
+        if let (Kind::Resume, Stage::Due(at), 0) = (self.kind, self.stage, self.tries) {
+            self.stage = Stage::Due(at.min(latest));
+        }
     }
 
     pub(super) fn postponed_since(self, since: Option<Instant>) -> Self {
@@ -135,7 +164,11 @@ impl TakeoverReinvite {
 
     fn send(&mut self, core: &mut Core, env: &Env<'_>) {
         let is_absent = core.leg(self.side).is_none_or(|leg| leg.gone || leg.is_local());
-        let Some(body) = core.media.repeat(self.side, !self.broad).filter(|_| !is_absent) else {
+        let body = match self.kind {
+            Kind::Move | Kind::Resume => core.media.repeat(self.side, !self.broad),
+            Kind::Pause => core.media.inactive_offer(self.side),
+        };
+        let Some(body) = body.filter(|_| !is_absent) else {
             // There is no remote party, or it was never sent SDP.
             self.stage = Stage::Done;
             return;
@@ -176,6 +209,12 @@ impl TakeoverReinvite {
             0..200 => {
                 self.stage = Stage::Out { client, until: env.now.mono + env.settings.timers.give_up(), heard: true }
             }
+            200..300 if self.kind == Kind::Pause => {
+                ack::acknowledge(core, env, client, 0, b"");
+                *self = Self { kind: Kind::Resume, ..Self::new(self.side, env.now.mono + LONGEST_INACTIVE) };
+            }
+            // The session continues unchanged (RFC 3261 §14.1), and may only have been silent.
+            300.. if self.kind == Kind::Pause && code != 481 => self.stage = Stage::Done,
             200..300 => {
                 self.count(core, Moved::Answered);
                 // A party that accepts the re-INVITE has received the previous owner's 200.
@@ -237,13 +276,18 @@ impl TakeoverReinvite {
         self.fail(core, NotMoved::Silent)
     }
 
-    fn fail(&self, core: &mut Core, why: NotMoved) -> Result<(), NotMoved> {
+    fn fail(&mut self, core: &mut Core, why: NotMoved) -> Result<(), NotMoved> {
+        // A party whose connection has ended with the drained node may still have audio.
+        if (self.kind, why) == (Kind::Pause, NotMoved::Silent) {
+            self.stage = Stage::Done;
+            return Ok(());
+        }
         self.count(core, if why == NotMoved::Silent { Moved::Silent } else { Moved::Gone });
         Err(why)
     }
 
     fn count(&self, core: &mut Core, outcome: Moved) {
-        let remote = core.leg(self.side).map(|leg| leg.flow.remote);
+        let remote = core.leg(self.side).filter(|_| self.kind == Kind::Move).map(|leg| leg.flow.remote);
         core.out.extend(remote.map(|remote| Effect::Event(Count::Moved { remote, outcome })));
     }
 }

@@ -241,6 +241,25 @@ fn two_joined_calls_go_on_when_their_node_is_gone() {
 }
 
 #[test]
+fn linked_calls_restart_their_media_together() {
+    for reported in [&[0][..], &[1], &[0, 1]] {
+        let mut world = consulting();
+        refer(&mut world, BOB, LINE_TWO);
+        world.run_for(SECOND * 10);
+        for &at in reported {
+            world.node.input(world.now, &mut world.net, at, call::Input::MediaMissing);
+        }
+        world.run_for(SECOND / 10);
+        for who in [ALICE, CAROL] {
+            let sdp = world.agents[who].seen.sdp.as_ref().expect("an offer");
+            assert!(String::from_utf8_lossy(sdp).contains("a=inactive"), "{who}\n{}", world.trace());
+        }
+        world.run_for(SECOND);
+        assert_joined(&world);
+    }
+}
+
+#[test]
 fn pause_applies_to_both_linked_calls_until_its_own_call_resumes() {
     let paused = |world: &mut World| {
         world.run_for(SECOND * 10);

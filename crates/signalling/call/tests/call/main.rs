@@ -33,6 +33,7 @@ mod joining;
 mod large_requests;
 mod late_offer;
 mod lookups;
+mod media_restart;
 mod memory;
 mod menu_media;
 mod menus;

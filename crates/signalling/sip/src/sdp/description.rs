@@ -1,6 +1,8 @@
 //! Our SDP on one leg: its `o=` line and version numbering (RFC 3264 §8).
 
 use super::Error;
+use super::direction::Direction;
+use super::held::with_directions;
 use super::origin::Origin;
 use super::plan::Rewrite;
 use super::rewrite::rewrite;
@@ -77,6 +79,18 @@ impl LocalDescription {
             Some(sent) => self.last = Some(sent),
             None => self.version -= 1,
         }
+    }
+
+    /// Our last SDP under the next version, with all streams inactive (RFC 3264 §8.4). The last SDP stays as it is, under
+    /// the version after that. `None` if there is none yet.
+    pub fn interpose_inactive(&mut self) -> Option<Bytes> {
+        let last = self.last.clone()?;
+        let session = Session::from_bytes(last.clone()).ok()?;
+        let inactive = with_directions(&session, &vec![Direction::Inactive; session.media_count()]).ok()?;
+        self.version += 1;
+        let body = self.numbered(inactive.body());
+        self.take_back(&last);
+        body
     }
 
     /// One of our SDPs with its version set to the current one; `None` if it is not from this leg.

@@ -56,7 +56,7 @@ pub fn sending(session: &Session) -> Result<Session, Error> {
 }
 
 /// Replaces all direction attributes with the given ones, one per stream.
-fn with_directions(session: &Session, directions: &[Direction]) -> Result<Session, Error> {
+pub(super) fn with_directions(session: &Session, directions: &[Direction]) -> Result<Session, Error> {
     let body = session.body();
     let mut out = Vec::with_capacity(body.len() + 32);
     for line in session.session_lines().iter().filter(|line| line.direction(body).is_none()) {

@@ -14,6 +14,14 @@ impl Stream {
         self.parties.iter().any(|party| party.sends && party.protocol == Protocol::Datagrams)
     }
 
+    /// Whether both parties should be sending RTP to an address that they may have learned from received packets. One
+    /// of them must have sent something here, if only RTCP, since some test equipment never sends media.
+    pub(in crate::session) fn may_follow_another_relay(&self) -> bool {
+        let may_latch = |party: &Party| !party.receives_nothing && !party.handshake.has_ice();
+        let has_sent = |party: &Party| party.last_sign.is_some() || party.dropped.total() > 0;
+        self.expects_both() && !self.is_fax() && self.parties.iter().all(may_latch) && self.parties.iter().any(has_sent)
+    }
+
     pub(in crate::session) const fn continuity(&self, side: Side) -> &Continuity {
         &self.parties[side.index()].continuity
     }
