@@ -102,8 +102,13 @@ impl Bench {
 }
 
 /// Waits until `what` holds.
-pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
+pub(crate) async fn until(what: &str, holds: impl FnMut() -> bool) {
+    until_after(Duration::ZERO, what, holds).await;
+}
+
+/// The same for something that is only due after `delay`.
+pub(crate) async fn until_after(delay: Duration, what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + delay + TIMEOUT;
     while !holds() {
         assert!(Instant::now() < deadline, "never happened: {what}");
         sleep(Duration::from_millis(10)).await;

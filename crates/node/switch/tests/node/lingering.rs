@@ -1,6 +1,6 @@
 //! A call that is over: its actor goes at once, and what comes again is answered as before.
 
-use crate::bench::{Bench, Peer, until};
+use crate::bench::{Bench, Peer, until, until_after};
 use crate::failing_call::{invite, ok, response, tables};
 use sip::{Builder, Message, Method, Name};
 use switch::calls::message::CallMessage;
@@ -49,7 +49,7 @@ async fn what_comes_again_after_the_end_is_answered_without_an_actor() {
     assert_eq!(response(&caller, 481).await.cseq().map(|cseq| cseq.number), Some(number + 2));
     // The first INVITE again begins no second call.
     caller.send(&initial, bench.address).await;
-    until("it is over", || directory.is_empty()).await;
+    until_after(std::time::Duration::from_secs(32), "timer J has fired", || directory.is_empty()).await;
     assert!(callee.next(std::time::Duration::ZERO).await.is_none(), "nothing new for the callee");
     bench.stop().await;
 }
