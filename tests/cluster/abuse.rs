@@ -206,8 +206,14 @@ async fn mute_streams(raw: &Raw) {
 /// With more silent connections than the limit, a returning node still gets a slot soon.
 async fn mute_connections(node: &Member) {
     let full = refused(node, "connections");
-    let held: Vec<_> = (0..CONNECTIONS).filter_map(|_| TcpStream::connect(node.node().mesh).ok()).collect();
-    wait_until("some are refused", WAIT, || refused(node, "connections") > full);
+    // A full listen backlog would delay a connection by a second, while the node closes the earlier ones.
+    let connect = |_| TcpStream::connect_timeout(&node.node().mesh, Duration::from_millis(20)).ok();
+    let mut held = Vec::new();
+    wait_until("some are refused", WAIT, || {
+        held.clear();
+        held.extend((0..2 * CONNECTIONS).filter_map(connect).take(CONNECTIONS));
+        refused(node, "connections") > full
+    });
     let began = Instant::now();
     loop {
         let hello = async { Raw::to(node).await.ok()?.hello(anonymous()).await.ok() };

@@ -62,8 +62,8 @@ pub(crate) fn written(cluster: &Cluster<'_>, collected: &[Cdr], answered: &HashS
         is_done && answered.iter().all(|call| known.contains(call.as_str()))
     });
     let missing = answered.iter().filter(|call| !rows.iter().any(|row| row.last && row.ingress_call_id == **call));
-    let live: Vec<_> = running(cluster).map(|member| (member.name(), member.json(&["calls"]))).collect();
-    assert!(whole, "no final record of {:?}; live: {live:?}\n{}", missing.collect::<Vec<_>>(), cluster.logs());
+    let live = || running(cluster).map(|member| (member.name(), member.cli(&["calls"]))).collect::<Vec<_>>();
+    assert!(whole, "no final record of {:?}; live: {:?}\n{}", missing.collect::<Vec<_>>(), live(), cluster.logs());
     rows
 }
 
