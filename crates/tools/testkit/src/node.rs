@@ -127,6 +127,8 @@ pub struct Node {
     pub wire: Wire,
     /// Messages sent through another node.
     pub through: u64,
+    /// Messages addressed to [`Flow::ANY_CONNECTION`], including lost ones.
+    pub to_any_connection: u64,
     /// This node's checkpoints are dropped instead of replicated.
     pub unprotected: bool,
     /// Checkpoints were lost at some point, so two nodes took over from the same one.
@@ -185,6 +187,7 @@ impl Node {
             lost: 0,
             wire: Wire::default(),
             through: 0,
+            to_any_connection: 0,
             unprotected: false,
             lapsed: false,
             is_dead: false,
@@ -487,6 +490,7 @@ impl Node {
         to: Flow,
         mark: u32,
     ) -> Option<Input> {
+        self.to_any_connection += u64::from(to.connection == Flow::ANY_CONNECTION);
         let is_cut = to.edge != 0 && self.policy.is_edge_down;
         if self.policy.drops_large == Some(to.transport) && bytes.len() > 1300 {
             return None;

@@ -65,7 +65,8 @@ impl Core {
             let is_certified = self.is_certified(side);
             fallbacks.extend(leg.direct_flow(env.locals, is_certified));
             // A trunk that is authenticated by its address alone is identified by any connection from that address.
-            let is_by_address = party.is_none() && !is_certified && self.party(side).is_some_and(|it| !it.roams());
+            let owns_address = |it: Source| !it.roams() && !it.is_unverified_at(leg.flow.remote.ip());
+            let is_by_address = party.is_none() && !is_certified && self.party(side).is_some_and(owns_address);
             if is_by_address && leg.flow.transport.is_reliable() {
                 fallbacks.push(Flow { connection: Flow::ANY_CONNECTION, ..leg.flow });
                 reconnects = true;

@@ -115,10 +115,14 @@ impl Source {
             || trunk.egress.as_ref().is_some_and(is_secure)
     }
 
+    /// Whether the party's customer has merely listed this address, so that another account may use it too.
+    pub(crate) fn is_unverified_at(&self, address: std::net::IpAddr) -> bool {
+        self.trunk().is_some_and(|trunk| trunk.is_unverified_at(address))
+    }
+
     /// Whether the party is a trunk that needs nothing but this source address to authenticate.
     pub(crate) fn is_identified_by(&self, address: std::net::IpAddr) -> bool {
-        // Another account may use an address that a customer has merely listed.
-        let trunk = self.trunk().filter(|trunk| !trunk.is_unverified_at(address));
+        let trunk = self.trunk().filter(|_| !self.is_unverified_at(address));
         let Some(ingress) = trunk.and_then(|trunk| trunk.ingress.as_ref()) else { return false };
         ingress.ha1.is_none() && !self.is_certified() && ingress.from.iter().any(|block| block.holds(address))
     }

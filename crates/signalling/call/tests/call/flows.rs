@@ -18,7 +18,7 @@ const LINE: &str = "[[user]]\nname = \"dana\"\naccount = \"acme\"\npassword = \"
                     [[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"user:dana\"\n";
 
 /// An answered call to a phone that has registered over a transport, or to a carrier.
-fn talking(phone: Option<Transport>) -> World {
+pub(crate) fn talking(phone: Option<Transport>) -> World {
     let mut world = World::new(11, Faults::default(), Script::default(), vec![Script::default()]);
     if phone.is_some() {
         world.node.view = view(&format!("{PARTNERS}\n{LINE}"));
@@ -206,4 +206,24 @@ fn the_wait_for_a_phone_is_not_billed_when_the_other_party_gives_up() {
     world.run_for(SECOND * 5);
     let row = world.node.rows.iter().find(|row| row.is_final).expect("closed");
     assert!(row.ended <= lost, "{row:?}");
+}
+
+#[test]
+fn any_connection_from_a_trunks_address_is_used_only_if_that_address_is_verified() {
+    const FROM: &str = "from = [\"192.0.2.1/32\"]";
+    for transport in [Transport::Tcp, Transport::Tls] {
+        for (unverified, is_used) in [("[]", true), ("['192.0.2.1/32']", false)] {
+            let mut world = World::new(11, Faults::default(), Script::default(), vec![Script::default()]);
+            world.node.view = view(&PARTNERS.replace(FROM, &format!("{FROM}\nunverified = {unverified}")));
+            world.node.policy.arrives_over = Some(transport);
+            reach_only_through(&mut world, CALLER, FIRST);
+            world.call("442071230000");
+            world.run_for(SECOND * 2);
+            assert!(world.agents.iter().all(Agent::is_talking), "{}", world.trace());
+            world.caller().script.unresponsive = true;
+            world.act(CALLEE, Agent::hang_up);
+            world.run_for(SECOND * 10);
+            assert_eq!(world.node.to_any_connection > 0, is_used, "{transport:?} {unverified}");
+        }
+    }
 }
