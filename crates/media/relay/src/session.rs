@@ -374,9 +374,9 @@ impl Session {
     }
 
     /// Records that a packet from `source` could not be decrypted with the side's keys.
-    pub fn handle_foreign(&mut self, side: Side, stream: u8, source: SocketAddr) {
+    pub fn handle_undecrypted(&mut self, side: Side, stream: u8, source: SocketAddr, reason: Reason) {
         if let Some(stream) = self.streams.get_mut(usize::from(stream)) {
-            stream.note_foreign(side, source);
+            stream.note_dropped(side, source, reason);
         }
     }
 

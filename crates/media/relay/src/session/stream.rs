@@ -65,6 +65,8 @@ struct Party {
     dropped: Drops,
     /// The number of packets from this party's known hosts that failed to decrypt.
     foreign: u32,
+    /// Whether a packet from one of its hosts was dropped.
+    has_tried: bool,
     payload: Option<u8>,
     last_sign: Option<Instant>,
 }
@@ -248,6 +250,7 @@ impl Stream {
         };
         decided.unwrap_or_else(|reason| {
             self.drop_packet(side, reason);
+            self.note_dropped(side, source, reason);
             Verdict::Drop(reason)
         })
     }
@@ -309,9 +312,12 @@ impl Stream {
         self.parties.each_ref().map(|party| party.foreign)
     }
 
-    pub(super) fn note_foreign(&mut self, side: Side, source: SocketAddr) {
+    pub(super) fn note_dropped(&mut self, side: Side, source: SocketAddr, reason: Reason) {
         let party = &mut self.parties[side.index()];
-        party.foreign = party.foreign.saturating_add(u32::from(party.rtp.knows(source)));
+        if party.rtp.knows(source) {
+            party.has_tried = true;
+            party.foreign = party.foreign.saturating_add(u32::from(reason == Reason::Forged));
+        }
     }
 
     /// When RTP or RTCP last arrived from either side. RTCP counts because a silent party that sends no comfort noise

@@ -110,9 +110,7 @@ impl Slot {
         let length = match self.session.open(now, side, stream, component, &mut buffer[..length]) {
             Ok(length) => length,
             Err(reason) => {
-                if reason == Reason::Forged {
-                    self.session.handle_foreign(side, stream, source);
-                }
+                self.session.handle_undecrypted(side, stream, source, reason);
                 return tally.dropped(reason);
             }
         };

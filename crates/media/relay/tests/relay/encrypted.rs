@@ -174,7 +174,7 @@ fn a_party_with_wrong_keys_is_reported_and_no_other_source_is_latched() {
         for n in 1..=100 {
             let sealed = foreign.seal(&rtp(8, n));
             assert_eq!(pass(&mut session, u64::from(n) * 20, Side::A, source, &sealed), Err(Reason::Forged));
-            session.handle_foreign(Side::A, 0, address(source));
+            session.handle_undecrypted(Side::A, 0, address(source), Reason::Forged);
             pass(&mut session, u64::from(n) * 20, Side::B, B, &rtp(8, n)).expect("forwarded");
         }
         assert_eq!(session.poll_unreadable(at(10_000), Duration::from_secs(10)), reported);

@@ -18,7 +18,7 @@ impl Stream {
     /// of them must have sent something here, if only RTCP, since some test equipment never sends media.
     pub(in crate::session) fn may_follow_another_relay(&self) -> bool {
         let may_latch = |party: &Party| !party.receives_nothing && !party.handshake.has_ice();
-        let has_sent = |party: &Party| party.last_sign.is_some() || party.dropped.total() > 0;
+        let has_sent = |party: &Party| party.last_sign.is_some() || party.has_tried;
         self.expects_both() && !self.is_fax() && self.parties.iter().all(may_latch) && self.parties.iter().any(has_sent)
     }
 
