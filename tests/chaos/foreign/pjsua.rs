@@ -93,10 +93,12 @@ fn outlive(lab: &Lab, mut sites: Sites<'_>, stop: Stop, more: &[&str], pause_ms:
         assert_eq!(codes.last(), Some(&json!(200)), "{seen}");
     }
     // One re-INVITE moves a party. Two more restart its media if the previous relay still forwards.
-    assert!(
-        (0..4).all(|party| matches!(seen["moved"][party].as_u64(), Some(1 | 3))),
-        "re-INVITEs of each party: {seen}"
-    );
+    let invites = [0, 1, 2, 3].map(|party| seen["moved"][party].as_f64().expect("a number"));
+    let may_forward = stop == Stop::Drain || std::env::var_os("TANDEM_TEST_KERNEL").is_some();
+    assert!(invites.iter().all(|count| *count == 1.0 || (may_forward && *count == 3.0)), "re-INVITEs: {seen}");
+    let survivors = sites.cluster.members().iter().filter(|member| member.name() != sites.carrier);
+    let restarts: f64 = survivors.map(|member| member.metric("tandem_media_restarts_total", "")).sum();
+    assert_eq!(invites.iter().sum::<f64>(), 4.0 * (1.0 + restarts), "{seen}");
     // A draining node still forwards SIP.
     assert!(stop == Stop::Drain || !seen["moved_to"].to_string().contains(&dead), "by the dead: {seen}");
     let pauses = seen["pause_ms"].as_array().expect("a list");

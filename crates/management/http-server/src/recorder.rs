@@ -23,6 +23,11 @@ pub(crate) const COUNTERS: &[(&str, &str, &str)] = &[
         "kind",
         "SIP messages, media addresses and stream connections refused because their destination is closed",
     ),
+    (
+        "tandem_media_restarts_total",
+        "",
+        "Times that a call was paused and resumed because its RTP did not follow a takeover",
+    ),
     ("tandem_takeover_calls_total", "result", "Calls taken over from a failed node, by result"),
     (
         "tandem_calls_abandoned_total",
@@ -342,6 +347,7 @@ const BEGUN: &[&str] = &[
     "tandem_events_lost_total",
     "tandem_fraud_unrecorded_total",
     "tandem_http_evicted_total",
+    "tandem_media_restarts_total",
     "tandem_relay_refused_total",
 ];
 

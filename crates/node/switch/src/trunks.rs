@@ -327,6 +327,7 @@ impl Trunks {
             Event::Moved { .. } | Event::Transferring | Event::Transferred { .. } | Event::TooManyTransactions => {
                 return;
             }
+            Event::MediaRestarted => return metrics::counter!("tandem_media_restarts_total").increment(1),
             Event::AudioFault { fault } => {
                 return metrics::counter!("tandem_audio_faults_total", "fault" => *fault).increment(1);
             }

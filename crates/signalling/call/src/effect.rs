@@ -576,6 +576,8 @@ pub enum Event {
     },
     /// A request was dropped because its call has too many open transactions.
     TooManyTransactions,
+    /// The parties are being paused and resumed, because their media has not followed a takeover.
+    MediaRestarted,
     /// A party was sent a takeover re-INVITE.
     Moved {
         /// The party's address.

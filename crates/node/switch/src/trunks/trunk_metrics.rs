@@ -127,7 +127,7 @@ impl Figures {
                 traffic.active -= 1;
                 traffic.duration.record(duration.as_secs_f64());
             }
-            Event::AudioFault { .. } | Event::Transferring | Event::Transferred { .. } => {}
+            Event::AudioFault { .. } | Event::MediaRestarted | Event::Transferring | Event::Transferred { .. } => {}
             Event::Moved { .. } | Event::TooManyTransactions | Event::SetupEnded { .. } | Event::Stir { .. } => {}
         }
     }

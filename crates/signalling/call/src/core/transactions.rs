@@ -152,12 +152,21 @@ pub(crate) enum Purpose {
     AfterTransfer(MediaSide),
     /// The re-INVITE that moves this leg to the node that has taken the call over.
     AfterTakeover(MediaSide),
+    /// A re-INVITE of a media restart, whose party may have audio without it.
+    MediaRestart,
 }
 
 impl Purpose {
     /// Whether the request belongs to an answered call's dialogs, so that its result is irrelevant once the call ends.
     pub(crate) const fn is_within(self) -> bool {
-        matches!(self, Self::Bridge { .. } | Self::Refresh(_) | Self::AfterTransfer(_) | Self::AfterTakeover(_))
+        matches!(
+            self,
+            Self::Bridge { .. }
+                | Self::Refresh(_)
+                | Self::AfterTransfer(_)
+                | Self::AfterTakeover(_)
+                | Self::MediaRestart
+        )
     }
 }
 

@@ -117,7 +117,9 @@ impl Connected {
                 return self.end(core, env, 102, "party does not answer");
             }
             (Purpose::Notify, _) => transferor::end(core, env),
-            (Purpose::AfterTakeover(_), Some(response)) => core.meet_stray(env, about.client, response),
+            (Purpose::AfterTakeover(_) | Purpose::MediaRestart, Some(response)) => {
+                core.meet_stray(env, about.client, response)
+            }
             // The probe of a silent listener. A proxy may respond for a party that is gone.
             (Purpose::StillWaits, _) if let Some(since) = core.media.last_sign().filter(|_| code >= 200) => {
                 if matches!(code, 404 | 408 | 410 | 480 | 481 | 502..=504) {

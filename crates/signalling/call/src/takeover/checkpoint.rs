@@ -178,7 +178,8 @@ pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) 
             findings: caller.findings.clone(),
             did_account: caller.did_owner.as_ref().map(|owner| owner.name.to_string()).unwrap_or_default(),
             siprec: StoredSiprec::of_call(core),
-            confirmed_ms: moving.and_then(|moving| Some(millis(moving.heard.mono.since(state.answered()?.answered)))),
+            confirmed_ms: moving
+                .and_then(|moving| Some(millis(moving.unconfirmed_since()?.since(state.answered()?.answered)))),
         },
     }))
 }

@@ -43,7 +43,9 @@ pub(crate) struct Moving {
     /// The deadline for the port allocation, which precedes any re-INVITE.
     ports_until: Option<Instant>,
     /// When the call was last known to be up.
-    pub(super) heard: Now,
+    heard: Now,
+    /// The parties have already moved, and only their media is being restarted.
+    is_restart: bool,
     legs: [TakeoverReinvite; 2],
     /// As in [`Undone`]. Each 2xx is kept until this node has resent it.
     pub(super) answers: [Option<Bytes>; 2],
@@ -111,7 +113,7 @@ impl Moving {
                 callee.stage = Stage::Waiting;
             }
         }
-        let mut moving = Self { ports_until: None, heard, legs, answers, owed, lacks_sdp: false };
+        let mut moving = Self { heard, legs, answers, owed, ..Self::default() };
         if ports.is_empty() {
             moving.answer_again(core, env);
             core.events.push_back(Event::Timer);
@@ -138,7 +140,8 @@ impl Moving {
     ///
     /// A linked call is asked to restart its party at the same time, unless it is the `requester`.
     pub(crate) fn restart(core: &mut Core, env: &Env<'_>, requester: Option<MediaSide>) -> Box<Self> {
-        let mut moving = Box::new(Self { heard: env.now, ..Self::default() });
+        core.out.push_back(Effect::Event(Count::MediaRestarted));
+        let mut moving = Box::new(Self { heard: env.now, is_restart: true, ..Self::default() });
         for side in SIDES.into_iter().filter(|side| Some(*side) != requester) {
             if core.leg(side).is_some_and(|leg| leg.flow.is_between_calls() && !leg.is_local()) {
                 let request = Request::new(env, "OPTIONS", Purpose::FireAndForget, RESTART);
@@ -154,6 +157,11 @@ impl Moving {
     pub(crate) fn is_restart_request(core: &Core, Incoming { side, message, .. }: &Incoming) -> bool {
         let is_linked = core.leg(*side).is_some_and(|leg| leg.flow.is_between_calls());
         is_linked && message.method() == Method::Options && message.body() == RESTART
+    }
+
+    /// The time to which a further failure would bill the call, if the parties have not confirmed it since.
+    pub(super) fn unconfirmed_since(&self) -> Option<Instant> {
+        (!self.is_restart).then_some(self.heard.mono)
     }
 
     /// Whether both legs have moved to this node.
@@ -177,6 +185,9 @@ impl Moving {
     /// Handles an event while the legs are still moving.
     #[allow(clippy::wildcard_enum_match_arm, reason = "whatever else happens, happens as in a connected call")]
     pub(crate) fn on_event(&mut self, core: &mut Core, env: &Env<'_>, call: Box<Connected>, event: Event) -> State {
+        if self.is_restart && !self.legs.iter().any(TakeoverReinvite::is_paused) {
+            self.heard = env.now;
+        }
         match event {
             Event::Anchored(ports) if self.ports_until.is_some() => match ports {
                 Some(ports) => {

@@ -62,7 +62,17 @@ enum Kind {
     Move,
     /// To stop its media with `a=inactive`. The session state and the relay do not change.
     Pause,
+    /// To end the pause that it has accepted.
     Resume,
+    /// To end a pause that got no response, in case only the responses were lost.
+    Undo,
+}
+
+impl Kind {
+    /// Whether the party may have audio without this re-INVITE, as when its connection has ended with a drained node.
+    const fn is_optional(self) -> bool {
+        matches!(self, Self::Pause | Self::Undo)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -102,6 +112,10 @@ impl TakeoverReinvite {
         self.kind == Kind::Pause && !self.is_done()
     }
 
+    pub(super) fn is_paused(&self) -> bool {
+        self.kind == Kind::Resume && !self.is_done()
+    }
+
     /// Brings the end of the party's pause forward, if it has accepted one.
     pub(super) fn resume_by(&mut self, latest: Instant) {
         if let (Kind::Resume, Stage::Due(at), 0) = (self.kind, self.stage, self.tries) {
@@ -120,7 +134,9 @@ impl TakeoverReinvite {
     /// Whether the party has left the re-INVITE unanswered for so long that it is assumed to have had no audio since
     /// the takeover.
     pub(crate) fn is_missing(&self, now: Instant) -> bool {
-        matches!(self.stage, Stage::Out { heard: false, .. }) && now.since(self.began) >= MISSING
+        !self.kind.is_optional()
+            && matches!(self.stage, Stage::Out { heard: false, .. })
+            && now.since(self.began) >= MISSING
     }
 
     /// Whether a client transaction is the outstanding re-INVITE.
@@ -155,7 +171,7 @@ impl TakeoverReinvite {
             Stage::Due(at) if env.now.mono >= at => self.send(core, env),
             Stage::Out { client, until, .. } if env.now.mono >= until => {
                 abandoned_invite::send_cancel(core, env, client, None);
-                return self.fail(core, NotMoved::Silent);
+                return self.fail(core, env, NotMoved::Silent);
             }
             Stage::Waiting | Stage::Due(_) | Stage::Out { .. } | Stage::Done => {}
         }
@@ -165,7 +181,7 @@ impl TakeoverReinvite {
     fn send(&mut self, core: &mut Core, env: &Env<'_>) {
         let is_absent = core.leg(self.side).is_none_or(|leg| leg.gone || leg.is_local());
         let body = match self.kind {
-            Kind::Move | Kind::Resume => core.media.repeat(self.side, !self.broad),
+            Kind::Move | Kind::Resume | Kind::Undo => core.media.repeat(self.side, !self.broad),
             Kind::Pause => core.media.inactive_offer(self.side),
         };
         let Some(body) = body.filter(|_| !is_absent) else {
@@ -175,7 +191,8 @@ impl TakeoverReinvite {
         };
         self.tries += 1;
         self.acknowledge_owed(core, env);
-        let request = Request::new(env, "INVITE", Purpose::AfterTakeover(self.side), &body);
+        let purpose = if self.kind.is_optional() { Purpose::MediaRestart } else { Purpose::AfterTakeover(self.side) };
+        let request = Request::new(env, "INVITE", purpose, &body);
         let min_se = self.interval.map_or(env.settings.min_se, |policy| policy.min_seconds);
         let sent = core.request(env, self.side, Request { min_se, ..request }, |_| {});
         if let Some(client) = sent.filter(|_| self.was_postponed) {
@@ -213,6 +230,7 @@ impl TakeoverReinvite {
                 ack::acknowledge(core, env, client, 0, b"");
                 *self = Self { kind: Kind::Resume, ..Self::new(self.side, env.now.mono + LONGEST_INACTIVE) };
             }
+            408 if self.kind.is_optional() => return self.fail(core, env, NotMoved::Silent),
             // The session continues unchanged (RFC 3261 §14.1), and may only have been silent.
             300.. if self.kind == Kind::Pause && code != 481 => self.stage = Stage::Done,
             200..300 => {
@@ -225,10 +243,13 @@ impl TakeoverReinvite {
             422 if self.interval.is_none() && self.lengthen(core, env, message) => self.send(core, env),
             415 | 488 | 606 if !std::mem::replace(&mut self.broad, true) => self.send(core, env),
             491 | 500 | 503 if self.tries < MAX_TRIES => self.postpone(core, env, message, code),
-            503 => return Err(NotMoved::Refused),
+            _ if self.kind != Kind::Move && code != 481 && self.tries < MAX_TRIES => {
+                self.postpone(core, env, message, code)
+            }
+            503 if self.kind == Kind::Move => return Err(NotMoved::Refused),
             _ if !matches!(code, 491 | 500) && self.turn_to_previous_node(core) => self.send(core, env),
-            408 | 481 => return self.fail(core, NotMoved::Gone),
-            _ => return self.fail(core, NotMoved::Refused),
+            408 | 481 => return self.fail(core, env, NotMoved::Gone),
+            _ => return self.fail(core, env, NotMoved::Refused),
         }
         Ok(())
     }
@@ -273,17 +294,19 @@ impl TakeoverReinvite {
             self.stage = Stage::Due(env.now.mono + PAUSE);
             return Ok(());
         }
-        self.fail(core, NotMoved::Silent)
+        self.fail(core, env, NotMoved::Silent)
     }
 
-    fn fail(&mut self, core: &mut Core, why: NotMoved) -> Result<(), NotMoved> {
-        // A party whose connection has ended with the drained node may still have audio.
-        if (self.kind, why) == (Kind::Pause, NotMoved::Silent) {
-            self.stage = Stage::Done;
-            return Ok(());
+    fn fail(&mut self, core: &mut Core, env: &Env<'_>, why: NotMoved) -> Result<(), NotMoved> {
+        match (self.kind, why) {
+            (Kind::Move | Kind::Resume, _) | (_, NotMoved::Gone) => {
+                self.count(core, if why == NotMoved::Silent { Moved::Silent } else { Moved::Gone });
+                return Err(why);
+            }
+            (Kind::Pause, _) => *self = Self { kind: Kind::Undo, ..Self::new(self.side, env.now.mono + PAUSE) },
+            (Kind::Undo, _) => self.stage = Stage::Done,
         }
-        self.count(core, if why == NotMoved::Silent { Moved::Silent } else { Moved::Gone });
-        Err(why)
+        Ok(())
     }
 
     fn count(&self, core: &mut Core, outcome: Moved) {

@@ -1,19 +1,19 @@
 //! Parties whose media has not followed a takeover are paused and resumed.
 
+use crate::flows::talking;
+use crate::unconfirmed::hang_up;
 use call::Input;
-use sip::Method;
 use sip::sdp::{Direction, Session};
+use sip::{Method, Transport};
 use std::time::Duration;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, Script, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const RESTARTED: [Direction; 3] = [Direction::SendRecv, Direction::Inactive, Direction::SendRecv];
 
-/// A call that has moved, and whose relay has just reported missing media.
+/// A call to a phone that has moved, and whose relay has just reported missing media.
 fn restarting(change_callee: impl FnOnce(&mut Script)) -> World {
-    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
-    world.call("442071230000");
-    world.run_for(2 * SECOND);
+    let mut world = talking(Some(Transport::Udp));
     world.fail_over(SECOND);
     world.run_for(2 * SECOND);
     change_callee(&mut world.callee().script);
@@ -24,12 +24,13 @@ fn restarting(change_callee: impl FnOnce(&mut Script)) -> World {
     world
 }
 
-/// The directions of the re-INVITEs that a party got. Their SDP versions must rise.
+/// The directions of the re-INVITEs that a party got. A changed SDP must have a higher version.
 #[track_caller]
 fn offers(agent: &Agent) -> Vec<Direction> {
     let invites = agent.seen.within.iter().filter(|message| message.method() == Method::Invite);
     let bodies: Vec<_> = invites.map(sip::Message::body).collect();
-    let versions = bodies.iter().map(|body| String::from_utf8_lossy(body).split(' ').nth(2)?.parse::<u64>().ok());
+    let changed = bodies.chunk_by(PartialEq::eq).map(|repeated| &repeated[0]);
+    let versions = changed.map(|body| String::from_utf8_lossy(body).split(' ').nth(2)?.parse::<u64>().ok());
     assert!(versions.is_sorted_by(|earlier, later| earlier < later), "{bodies:?}");
     let direction = |body| Session::from_bytes(body).expect("SDP").media(0).expect("audio").direction();
     bodies.into_iter().map(direction).collect()
@@ -46,6 +47,14 @@ fn assert_continues(mut world: World, expected: [&[Direction]; 2]) {
     assert_eq!(world.node.rows.last().map(|row| &*row.reason), Some("bye"));
 }
 
+/// The CDR ends within 100 ms of `at`.
+#[track_caller]
+fn assert_ends(mut world: World, reason: &str, at: u64) {
+    world.run_for(200 * SECOND);
+    let row = world.node.rows.iter().find(|row| row.is_final).expect("closed");
+    assert!(&*row.reason == reason && row.ended.0.abs_diff(at) <= 100, "{} at {}, not {at}", row.reason, row.ended.0);
+}
+
 #[test]
 fn neither_party_is_resumed_before_both_have_paused() {
     let mut world = restarting(|callee| callee.unresponsive = true);
@@ -60,7 +69,7 @@ fn unreachable_party_neither_keeps_the_other_inactive_nor_ends_the_call() {
     let mut world = restarting(|callee| callee.unresponsive = true);
     world.run_for(3 * SECOND);
     assert_eq!(offers(world.caller()), RESTARTED);
-    world.run_for(60 * SECOND);
+    world.run_for(65 * SECOND);
     world.callee().script.unresponsive = false;
     assert_continues(world, [&RESTARTED, &RESTARTED[..1]]);
 }
@@ -76,4 +85,50 @@ fn another_takeover_resumes_paused_parties() {
     world.run_for(SECOND / 10);
     world.fail_over(SECOND);
     assert_continues(world, [&RESTARTED; 2]);
+}
+
+#[test]
+fn party_whose_responses_to_the_pause_are_lost_is_resumed() {
+    let mut world = restarting(|callee| callee.mute = true);
+    world.run_for(SECOND);
+    world.callee().script.mute = false;
+    world.run_for(32 * SECOND);
+    assert_continues(world, [&RESTARTED; 2]);
+}
+
+#[test]
+fn time_is_billed_while_a_pause_is_unanswered() {
+    for seconds in [20, 50] {
+        let mut world = restarting(|callee| callee.unresponsive = true);
+        world.run_for(seconds * SECOND);
+        let ended = world.now.wall.0;
+        hang_up(&mut world, "operator");
+        assert_ends(world, "operator", ended);
+    }
+}
+
+#[test]
+fn time_of_an_unanswered_pause_is_billed_after_another_takeover() {
+    let mut world = restarting(|callee| callee.unresponsive = true);
+    world.run_for(20 * SECOND);
+    world.fail_over(SECOND);
+    let heard = world.now.wall.0 - 1_000;
+    assert_ends(world, "ended_while_down", heard);
+}
+
+#[test]
+fn party_that_rejects_the_resume_is_asked_again() {
+    let mut world = restarting(|_| {});
+    world.run_for(SECOND / 10);
+    world.callee().script.moves = vec![(480, &[])];
+    assert_continues(world, [&RESTARTED, &[&RESTARTED[..], &[Direction::SendRecv]].concat()]);
+}
+
+#[test]
+fn call_whose_party_stays_paused_is_ended_and_billed_to_the_pause() {
+    let mut world = restarting(|_| {});
+    world.run_for(SECOND / 10);
+    let paused = world.now.wall.0;
+    world.callee().script.moves = vec![(403, &[]); 20];
+    assert_ends(world, "party does not follow", paused);
 }
