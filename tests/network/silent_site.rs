@@ -42,6 +42,51 @@ fn carrier_gets_a_bye_at_the_duration_limit() {
 }
 
 #[test]
+fn phones_that_fail_over_count_together_although_different_nodes_have_their_calls() {
+    if !tests::has(Tool::Namespaces) {
+        return;
+    }
+    let (lab, network) = (Lab::shared(), Network::default());
+    let mut servers = sites::install(&lab, &network, &[("fra", FRA), ("lon", LON), ("ams", AMS)]);
+    let (carrier, desk) = (sites::carrier(&lab, &network), network.office(OFFICE, OFFICE_GATEWAY).host(DESK));
+    let [udp, idle, tcp] = [1, 2, 3].map(|kind| KINDS[kind].start(&lab, &desk, &[LON, FRA]));
+    wait_formed(&mut servers);
+    servers[0].apply(&sites::tables(), &servers);
+    // The node at AMS has no postponed call left by the time that the other one needs its count.
+    let [moved, ..] = [("udp", &udp, 0), ("idle", &idle, 0), ("tcp", &tcp, 2)].map(|(name, phone, standby)| {
+        phone.register();
+        talk_with_standby(name, [phone, &carrier], &servers, standby)
+    });
+
+    network.cut(&[LON], &[FRA, AMS]);
+    let waiting = || [0, 2].map(|index| servers[index].metric("tandem_takeover_waiting"));
+    wait_until("both sites postpone their takeovers", WAIT, || waiting() == [2.0, 1.0]);
+    network.cut(&[LON], &PARTNERS);
+    servers[1].kill();
+    let failure = Instant::now();
+    let is_taken_over = || servers[0].metric("tandem_takeover_waiting") == 0.0;
+    wait_until("the call of the phone that does not fail over is taken over too", 2 * WAIT, is_taken_over);
+    survives(&moved, [&udp, &carrier], failure);
+}
+
+/// Places calls at [`LON`] until one is replicated to `servers[standby]`, and returns its label.
+fn talk_with_standby(name: &str, parties: [&Peer; 2], servers: &[Server<'_>], standby: usize) -> String {
+    let kept = || [0, 1, 2].map(|index| servers[index].metric("tandem_checkpoints_kept"));
+    let before = kept();
+    for attempt in 0..30 {
+        let label = format!("{name}-{attempt}");
+        talk(&label, parties, OUTSIDE, LON);
+        wait_until("the call has a replica", WAIT, || kept() != before);
+        if kept()[standby] > before[standby] {
+            return label;
+        }
+        parties[0].hang_up(&label);
+        wait_until("the replica is deleted", WAIT, || kept() == before);
+    }
+    panic!("{} never became the standby", servers[standby].name());
+}
+
+#[test]
 fn call_that_ends_in_a_partition_is_billed_in_full_after_its_phone_fails_over() {
     if !tests::has(Tool::Namespaces) {
         return;

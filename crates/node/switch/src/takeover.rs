@@ -4,6 +4,7 @@
 //! ([`claim`]). So a call never runs on two nodes, wherever its replicas are. The call decides what to send to its
 //! peers, and the mesh decides which nodes have failed.
 
+mod census;
 mod claim;
 pub(crate) mod crashed;
 mod drain;
@@ -178,9 +179,12 @@ impl Takeover {
     }
 
     fn reply_to_ask(&self, here: &Calls, asker: NodeIncarnation, calls: &[CallId]) -> Known {
+        if calls.is_empty() {
+            return Known { owes: settling::owes(here), censuses: self.postponed.censuses(), ..Known::default() };
+        }
         let (mut known, replicated) = (self.known(here, asker, calls), here.cluster.replicated());
         known.undecided.extend(calls.iter().filter(|call| here.effects.records.is_undecided(&replicated, **call)));
-        known.owes = if calls.is_empty() { settling::owes(here) } else { overdue::may_have_rows(here, calls) };
+        known.owes = overdue::may_have_rows(here, calls);
         let is_present = |call: &CallId| here.directory.find(*call).is_some_and(|it| !it.slot().has_left());
         known.present = calls.iter().copied().filter(is_present).collect();
         let duration_ms = |call: &CallId| here.effects.records.waiting_duration_ms(*call).unwrap_or(0);

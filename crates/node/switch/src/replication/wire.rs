@@ -66,7 +66,7 @@ pub(crate) enum Message {
         calls: Vec<CallId>,
     },
     /// Asks which of these calls the receiving node has taken over or may still take over. The reply is [`Known`]. With
-    /// an empty list, it asks only whether that node has unreported credit reservations ([`Known::owes`]).
+    /// an empty list, it asks for [`Known::owes`] and [`Known::censuses`].
     Ask {
         /// The sender, with its current incarnation (membership period). Checkpoints that it has sent in this
         /// incarnation are ignored in the reply.
@@ -245,6 +245,18 @@ pub(crate) struct Known {
     /// For each call of the query: the duration in the node's undecided CDR, or 0.
     #[serde(skip)]
     pub(crate) durations_ms: Vec<u64>,
+    /// If the query lists no call: the parties that the node has searched for.
+    #[serde(skip)]
+    pub(crate) censuses: Vec<Census>,
+}
+
+/// A sample of the parties of a fenced node's postponed calls, as hashes.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Census {
+    pub(crate) former: NodeIncarnation,
+    pub(crate) missing: Vec<u64>,
+    /// Those that have registered at another node during the search.
+    pub(crate) failed_over: Vec<u64>,
 }
 
 /// The first inter-node protocol version with [`Known::postponed`].

@@ -10,6 +10,7 @@
 //! in either case, and its parties get a BYE. Its CDR still waits, because only its node knows how long it lasted.
 
 use super::TIMEOUT;
+use super::census::{self, SAMPLE};
 use super::claim::{Restored, count_channels};
 use super::probes::{self, Found};
 use super::reclaim::{self, StoredTeardown};
@@ -19,7 +20,7 @@ use crate::calls::message::CallMessage;
 use crate::calls::slot::CallSlot;
 use crate::cluster::Wire as _;
 use crate::replication::store::Entry;
-use crate::replication::wire::{Known, Message, NodeIncarnation, POSTPONES};
+use crate::replication::wire::{Census, Known, Message, NodeIncarnation, POSTPONES};
 use ::call::record::ENDED_ELSEWHERE;
 use ::call::{Call, CallId, Input, TiedParty};
 use bytes::Bytes;
@@ -27,9 +28,8 @@ use mesh::Kind;
 use parking_lot::Mutex;
 use placement::Liveness;
 use primitives::clock::{Instant, Now};
-use rustc_hash::FxHashMap;
 use sip::Flow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -78,26 +78,13 @@ struct Waiting {
     limit: Option<Instant>,
 }
 
-/// The search for the parties of one fenced node.
-#[derive(Default)]
-struct Search {
-    /// The calls of each missing party. A PBX has many on one flow.
-    missing: FxHashMap<Flow, Vec<CallId>>,
-    failed_over: usize,
-}
-
-impl Search {
-    /// Whether so many parties have left the node that it must have stopped responding to them: a quarter, and more
-    /// than one that may have changed sites by chance.
-    fn shows_failure(&self) -> bool {
-        self.failed_over > 1 && 3 * self.failed_over >= self.missing.len()
-    }
-}
-
 #[derive(Default)]
 struct State {
     calls: BTreeMap<CallId, Waiting>,
-    searches: BTreeMap<NodeIncarnation, Search>,
+    /// For each fenced node, the calls of each missing party by [`census::hash`]. A PBX has many on one flow.
+    searches: BTreeMap<NodeIncarnation, BTreeMap<u64, Vec<CallId>>>,
+    /// The parties that have failed over. This outlasts a search, because other nodes may still be judging.
+    failed_over: BTreeMap<NodeIncarnation, BTreeSet<u64>>,
 }
 
 /// The postponed takeovers. A call is queued for takeover under this lock, so look for it here first.
@@ -116,6 +103,17 @@ impl Postponed {
     /// The number of a trunk's channels that postponed calls hold.
     pub(super) fn holds(&self, trunk: &str) -> usize {
         self.0.lock().calls.values().map(|call| call.slot.holds(trunk)).sum()
+    }
+
+    /// What this node knows about the parties of each fenced node.
+    pub(super) fn censuses(&self) -> Vec<Census> {
+        let State { searches, failed_over, .. } = &*self.0.lock();
+        let census = |former: &NodeIncarnation| Census {
+            former: *former,
+            missing: searches.get(former).into_iter().flat_map(BTreeMap::keys).take(SAMPLE).copied().collect(),
+            failed_over: failed_over.get(former).into_iter().flatten().take(SAMPLE).copied().collect(),
+        };
+        searches.keys().chain(failed_over.keys().filter(|former| !searches.contains_key(former))).map(census).collect()
     }
 
     /// Postpones a call of the node `former` if this node may be unable to reach a party. Returns whether it did.
@@ -141,11 +139,11 @@ impl Postponed {
         state.calls.insert(id, Waiting { stage, former, entry, slot, since: now, renewed: now, missing, found, limit });
         let search = state.searches.entry(former).or_insert_with(|| {
             supervise::spawn(watch(Arc::clone(here), former));
-            Search::default()
+            BTreeMap::new()
         });
         for party in parties {
-            let delay = STAGGER * u32::try_from(search.missing.len()).unwrap_or(u32::MAX);
-            let calls = search.missing.entry(party.flow).or_default();
+            let delay = STAGGER * u32::try_from(search.len()).unwrap_or(u32::MAX);
+            let calls = search.entry(census::hash(party.flow)).or_default();
             if calls.is_empty() {
                 supervise::spawn(find(Arc::clone(here), former, party, delay));
             }
@@ -284,8 +282,12 @@ async fn find(here: Arc<Calls>, former: NodeIncarnation, party: TiedParty, delay
     }
     let mut state = postponed.0.lock();
     let (Some((found, flow)), Some(search)) = (found, state.searches.get_mut(&former)) else { return };
-    search.failed_over += usize::from(found == Found::FailedOver);
-    for (index, id) in (0_u32..).zip(search.missing.remove(&party.flow).unwrap_or_default()) {
+    let hash = census::hash(party.flow);
+    let calls = search.remove(&hash).unwrap_or_default();
+    if found == Found::FailedOver {
+        state.failed_over.entry(former).or_default().insert(hash);
+    }
+    for (index, id) in (0_u32..).zip(calls) {
         let Some(call) = state.calls.get_mut(&id) else { continue };
         call.missing = call.missing.saturating_sub(1);
         call.found.push((party.flow, flow));
@@ -335,6 +337,8 @@ async fn watch(here: Arc<Calls>, former: NodeIncarnation) {
         supervise::catch_panic("takeover", look(&here, former, &mut evidence)).await;
         tokio::time::sleep(LOOK).await;
     }
+    tokio::time::sleep(ABSENCE).await;
+    here.takeover.postponed.0.lock().failed_over.remove(&former);
 }
 
 async fn look(here: &Arc<Calls>, former: NodeIncarnation, evidence: &mut Evidence) {
@@ -350,9 +354,11 @@ async fn look(here: &Arc<Calls>, former: NodeIncarnation, evidence: &mut Evidenc
     let is_due = |call: &Waiting| call.stage == Stage::Due || (is_down && call.stage == Stage::Searching);
     postponed.take_over_all(here, former, |call| is_recent(call) && is_due(call));
     if evidence.probed.is_none_or(|at| now.since(at) >= PROBE) && !postponed.select(former, is_recent).is_empty() {
-        let is_running = here.effects.probes.is_running(member).await;
-        let is_deserted = postponed.0.lock().searches.get(&former).is_some_and(Search::shows_failure);
-        let down_since = evidence.down_since.or(Some(now)).filter(|_| !is_running.unwrap_or(!is_deserted));
+        let seems_down = match here.effects.probes.is_running(member).await {
+            Some(is_running) => !is_running,
+            None => census::is_deserted(here, former).await,
+        };
+        let down_since = evidence.down_since.or(Some(now)).filter(|_| seems_down);
         *evidence = Evidence { probed: Some(now), down_since };
     }
 }

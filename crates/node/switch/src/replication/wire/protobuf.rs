@@ -1,6 +1,6 @@
 //! The messages of replication and takeover as those of `takeover.proto`.
 
-use super::{Holding, Kept, Known, Located, Message, NodeIncarnation, Piece, TakenInvites, Timed, UpdateKind};
+use super::{Census, Holding, Kept, Known, Located, Message, NodeIncarnation, Piece, TakenInvites, Timed, UpdateKind};
 use crate::cluster::Wire;
 use proto::call_update::Content as Update;
 use proto::takeover_message::Content;
@@ -10,6 +10,7 @@ use proto::{
 };
 
 proto::convert!(Known, KnownCalls);
+proto::convert!(Census, PartyCensus);
 proto::convert!(TakenInvites, TakenInvites);
 proto::convert!(NodeIncarnation, NodeIncarnation);
 
