@@ -207,19 +207,23 @@ fn a_tcp_registration_is_called_at_its_contact_after_the_loss_of_its_node() {
 
 #[test]
 fn postponed_calls_that_do_not_fit_on_one_node_go_to_another() {
-    const CALLS: usize = 12;
     let lab = Lab::shared();
     let (mut cluster, pbx, _carrier) = wide_of(&lab, with_ports(&lab, &[(OTHERS[0], 1)]));
     let (user, number) = LINES[0];
     let phone = Party::behind_nat(lab.host(130), user, Via::Tcp);
     phone.register(&cluster.member(EDGE).sip());
-    for _ in 0..CALLS {
+    // Calls in quick succession have the same standby, which must be the node that has ports for only one.
+    let kept = |name| cluster.member(name).metric("tandem_checkpoints_kept", "");
+    let mut calls = 0;
+    while kept(OTHERS[0]) < 3.0 {
         pbx.dial(&cluster.member(EDGE).sip(), number, WAIT).expect("answered");
+        calls += 1;
+        wait_until("the call has a replica", WAIT, || kept(OTHERS[0]) + kept(OTHERS[1]) >= calls as f64);
     }
     cluster.kill(EDGE);
     let total = |metric| OTHERS.iter().map(|name| cluster.member(name).metric(metric, "")).sum::<f64>();
     wait_until("the takeovers are postponed", WAIT, || total("tandem_takeover_waiting") > 0.0);
     phone.register(&cluster.member(OTHERS[1]).sip());
-    assert!(holds_within(WAIT, || phone.count("INVITE") >= 2 * CALLS), "{}", cluster.logs());
-    assert_eq!(pbx.talking(), CALLS);
+    assert!(holds_within(WAIT, || phone.count("INVITE") >= 2 * calls), "{}", cluster.logs());
+    assert_eq!(pbx.talking(), calls);
 }
