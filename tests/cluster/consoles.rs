@@ -81,6 +81,24 @@ fn portal_session_over_its_accounts_rate_gets_429() {
     assert_eq!(refused.headers()["retry-after"], "1");
 }
 
+#[test]
+fn quality_page_lists_twenty_troubles_and_links_to_the_rest() {
+    let lab = Lab::shared();
+    let mut cdrs = "id,call_id,final,started,ended,ingress_trunk,sip_code,q850\n".to_owned();
+    for call in 0..1_200 {
+        let at = Timestamp::now() - Duration::from_millis(100 * (1_200 - call));
+        let _ = writeln!(cdrs, "7.1.{call:x}-1,7.1.{call:x},true,{at:.3},{at:.3},t{},503,34", call % 30);
+    }
+    fs::create_dir_all(lab.path("data/cdr")).unwrap();
+    lab.write("data/cdr/past.csv", &cdrs);
+    let node = Node::start(&lab, &Tables::default());
+    let staff = Session::of_new_login(&node, &["anna", "--role", "admin"]);
+    let listed = |page| staff.get(page).body().matches("Failed calls from t").count();
+    wait_until("every trunk is reported", Duration::from_secs(60), || listed("/quality?all=1") == 30);
+    assert_eq!(listed("/quality"), 20);
+    assert!(staff.get("/quality").body().contains("Show all 30"));
+}
+
 /// Each customer and vendor has one trunk.
 const CUSTOMERS: u64 = 900;
 const VENDORS: u64 = 100;

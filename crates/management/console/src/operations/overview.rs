@@ -80,11 +80,7 @@ fn attention(cx: &Cx, troubles: &[Trouble], has_cdrs: bool, has_findings: bool) 
         let checked = if has_cdrs { "trunks, accounts and the calls of the last hour" } else { "trunks and accounts" };
         return ui::empty("Nothing is wrong", format!("Checked: nodes, {checked}."));
     }
-    let shown = if cx.value("all").is_some() { troubles.len() } else { troubles.len().min(TROUBLES) };
-    html! {
-        (trouble::list(&troubles[..shown]))
-        @if shown < troubles.len() { p.more { a href=(cx.url_with(&[("all", "1")])) { "Show all " (troubles.len()) } } }
-    }
+    trouble::shortlist(cx, troubles, TROUBLES)
 }
 
 fn sites(cluster: &api::Cluster) -> Markup {

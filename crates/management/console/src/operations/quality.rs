@@ -2,7 +2,7 @@
 
 use super::snapshots::{self, known, shown};
 use super::summary;
-use super::trouble::{self, Severity, Trouble};
+use super::trouble::{self, Severity, Sparkline, Trouble};
 use super::words::{account_url, clock, counted, figure, sip_status, trunk_url};
 use crate::chart::{self, Chart, Colour, float};
 use crate::list::{Cell, Column, List};
@@ -14,6 +14,9 @@ use cdr_reports::{Figures, Side};
 use control::degradation::{Degradation, Kind, QUARTERS, RECENT, Subject, Survey, Symptom, Trend, recent};
 use maud::{Markup, html};
 use primitives::clock::Wall;
+
+/// The troubles that are listed above the ranking, unless the user asks for all.
+const TROUBLES: usize = 20;
 
 /// How a kind of subject is named.
 struct Names {
@@ -134,8 +137,11 @@ fn trouble(cx: &Cx, survey: &Survey, found: &Degradation) -> Trouble {
         (None, Some(_), Symptom::Failures) if due_to.is_none() => (Severity::Critical, Colour::Bad),
         (None, ..) => (Severity::Warning, Colour::Warn),
     };
-    let course =
-        |trend: &Trend| chart::sparkline(name, colour, trend.map(|sums| symptom.figure(&subject.figures(sums))));
+    let course = |trend: &Trend| Sparkline {
+        title: name,
+        colour,
+        values: trend.map(|sums| symptom.figure(&subject.figures(sums))).into(),
+    };
     let trouble = Trouble::new(severity, format!("{what} {} {period}", directed(subject)), detail);
     Trouble { trend: survey.trends.get(subject).map(course), ..trouble.link(subject_url(subject)) }
 }
@@ -145,7 +151,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
     let names = KINDS.iter().find(|names| cx.value("by") == Some(names.slug)).unwrap_or(&KINDS[0]);
     let went_bad = shown(reading.as_ref(), |survey| match &troubles(&cx, survey, |_| true)[..] {
         [] => ui::empty("Nothing went bad", "NER, ASR, MOS, PDD and call volume are as in the hours before."),
-        troubles => trouble::list(troubles),
+        troubles => trouble::shortlist(&cx, troubles, TROUBLES),
     });
     let survey = known(reading.as_ref());
     let title = survey.map_or_else(|| "Last hour".to_owned(), |it| format!("Since {}", clock(&cx, it.quarter(RECENT))));

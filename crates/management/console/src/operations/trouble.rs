@@ -1,5 +1,7 @@
 //! One thing that needs attention, and how a list of them looks.
 
+use crate::Cx;
+use crate::chart::{self, Colour};
 use crate::ui::{self, Tone};
 use maud::{Markup, html};
 
@@ -29,8 +31,14 @@ pub(super) struct Trouble {
     pub(super) detail: String,
     /// The page with the details or the remedy.
     pub(super) href: Option<String>,
-    /// The course of the figure concerned.
-    pub(super) trend: Option<Markup>,
+    pub(super) trend: Option<Sparkline>,
+}
+
+/// The course of the figure concerned. It is drawn only if its trouble is shown.
+pub(super) struct Sparkline {
+    pub(super) title: &'static str,
+    pub(super) colour: Colour,
+    pub(super) values: Vec<Option<f64>>,
 }
 
 impl Trouble {
@@ -40,6 +48,15 @@ impl Trouble {
 
     pub(super) fn link(self, href: String) -> Self {
         Self { href: Some(href), ..self }
+    }
+}
+
+/// The first `limit` troubles, with a link to all. In an outage, every customer has one.
+pub(super) fn shortlist(cx: &Cx, troubles: &[Trouble], limit: usize) -> Markup {
+    let shown = if cx.value("all").is_some() { troubles.len() } else { troubles.len().min(limit) };
+    html! {
+        (list(&troubles[..shown]))
+        @if shown < troubles.len() { p.more { a href=(cx.url_with(&[("all", "1")])) { "Show all " (troubles.len()) } } }
     }
 }
 
@@ -53,7 +70,7 @@ pub(super) fn list(troubles: &[Trouble]) -> Markup {
                         strong { @if let Some(href) = href { a href=(href) { (title) } } @else { (title) } }
                         p { (ui::prose(detail)) }
                     }
-                    @if let Some(trend) = trend { (trend) }
+                    @if let Some(it) = trend { (chart::sparkline(it.title, it.colour, it.values.iter().copied())) }
                 }
             }
         }
