@@ -138,7 +138,17 @@ fn delete_row(batch: &mut Batch, key: &RowKey) {
 
 /// Encodes a value as JSON, so that later versions can read it.
 pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, Error> {
-    serde_json::to_vec(value).map_err(|error| Error::Fault(format!("failed to encode a value: {error}")))
+    let mut json = Vec::with_capacity(128);
+    encode_into(&mut json, value)?;
+    Ok(json)
+}
+
+/// Like [`encode`], but replaces the content of a buffer, which saves an allocation for each row of an import.
+fn encode_into<'b, T: Serialize>(json: &'b mut Vec<u8>, value: &T) -> Result<&'b [u8], Error> {
+    json.clear();
+    serde_json::to_writer(&mut *json, value)
+        .map_err(|error| Error::Fault(format!("failed to encode a value: {error}")))?;
+    Ok(json)
 }
 
 /// The value of a key, if it is there.

@@ -137,7 +137,9 @@ fn each<P: DeserializeOwned>(
         }
         give_way();
         if let Some(json) = joiner.take(value).map_err(broken)?.filter(|json| is_wanted(json)) {
-            take(serde_json::from_slice(&json).map_err(|error| broken(error.to_string()))?);
+            // Checking the whole chunk is much faster than checking each string.
+            let json = str::from_utf8(&json).map_err(|error| broken(error.to_string()))?;
+            take(serde_json::from_str(json).map_err(|error| broken(error.to_string()))?);
         }
         Ok(true)
     })?;

@@ -5,11 +5,10 @@
 //! roll it back, and are cleared when the revision is redone after a crash.
 
 use super::batch::{Batch, Family};
-use super::encode;
 use super::engine::Engine;
 use crate::Error;
 use crate::Revision;
-use schema::{Change, RowKey};
+use schema::Change;
 
 /// The most rows in one stored chunk of a past change. A chunk's size in bytes, excluding its last row, is limited too.
 const PIECE: usize = 1024;
@@ -53,8 +52,9 @@ impl<'e> Writer<'e> {
         self.counted()
     }
 
-    pub(super) fn delete(&mut self, key: &RowKey) -> Result<(), Error> {
-        push(&mut self.delete, &encode(key)?);
+    /// Adds a JSON-encoded row key.
+    pub(super) fn delete(&mut self, key: &[u8]) -> Result<(), Error> {
+        push(&mut self.delete, key);
         self.counted()
     }
 
@@ -175,6 +175,7 @@ fn key(revision: Revision, way: ChangeDirection, number: u32) -> Vec<u8> {
 mod tests {
     use super::*;
     use crate::Storage;
+    use crate::store::encode;
     use schema::Ported;
     use schema::{E164, Row};
 

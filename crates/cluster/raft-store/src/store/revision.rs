@@ -6,7 +6,7 @@
 use super::batch::{Batch, Family};
 use super::engine::Engine;
 use super::ledger::{self, ChangeDirection, Writer};
-use super::{PENDING_KEY, delete_row, encode, put_head, read};
+use super::{PENDING_KEY, delete_row, encode, encode_into, put_head, read};
 use crate::Error;
 use crate::Revision;
 use crate::content::Sum;
@@ -25,13 +25,14 @@ pub(crate) fn put_revision(
     difference: &dyn Difference,
     touched: &mut Touched,
 ) -> Result<(u64, Sum), Error> {
+    let json = &mut Vec::new();
     let mut back = Writer::new(engine, info.revision, ChangeDirection::Back);
     difference.back(&mut |step| match step {
         RowDiff::Added(row) | RowDiff::Changed(row) => {
             sum.take(row);
-            back.put(&encode(row)?)
+            back.put(encode_into(json, row)?)
         }
-        RowDiff::Gone(key, _) => back.delete(key),
+        RowDiff::Gone(key, _) => back.delete(encode_into(json, key)?),
     })?;
     let mut counts = Counts::default();
     let mut there = Writer::new(engine, info.revision, ChangeDirection::There);
@@ -43,15 +44,15 @@ pub(crate) fn put_revision(
         counts.add(step);
         match step {
             RowDiff::Added(row) | RowDiff::Changed(row) => {
-                let (key, value) = (row.key(), encode(row)?);
+                let (key, value) = (row.key(), encode_into(json, row)?);
                 touched.add(&key);
                 sum.add(row);
-                there.put(&value)?;
-                ahead.rows.put(Family::Rows, key.to_bytes(), value);
+                there.put(value)?;
+                ahead.rows.put(Family::Rows, key.to_bytes(), value.to_vec());
             }
             RowDiff::Gone(key, _) => {
                 touched.add(key);
-                there.delete(key)?;
+                there.delete(encode_into(json, key)?)?;
                 delete_row(&mut ahead.rows, key);
             }
         }
