@@ -84,7 +84,7 @@ pub(crate) struct Arguments {
     /// Maximum number of CDRs: the newest, or with `--since` the oldest.
     #[arg(long, default_value_t = 100, value_name = "N")]
     limit: usize,
-    /// Print all matching CDRs. The exit code is 1 if a node does not respond.
+    /// Print all matching CDRs. The exit code is 1 if some may be missing, other than those of the last 15 s.
     #[arg(long, conflicts_with_all = ["limit", "follow"])]
     all: bool,
     /// Keep printing new CDRs, from another node if this one fails.
