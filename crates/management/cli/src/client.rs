@@ -56,6 +56,9 @@ const UPLOAD: Duration = Duration::from_secs(920);
 /// Body size from which `Expect: 100-continue` is sent.
 const LARGE: usize = 1 << 20;
 
+/// How long a command runs before it checks whether it is waiting for its node to start.
+const SLOW_START: Duration = Duration::from_secs(5);
+
 /// An API client for one node, with the output format.
 #[derive(Clone)]
 pub struct Client {
@@ -93,6 +96,20 @@ impl Client {
             .build();
         let base = base.trim_end_matches('/').to_owned();
         Self { agent: config.into(), base, token: None, doubt: None, json: false }
+    }
+
+    /// A starting node holds requests until it has joined its cluster, which may be never. Says so if that takes long.
+    fn explain_slow_start(&self) {
+        let Self { agent, base, .. } = self.clone();
+        std::thread::spawn(move || {
+            std::thread::sleep(SLOW_START);
+            let readiness = agent.get(format!("{base}/readyz")).call().and_then(|it| it.into_body().read_to_string());
+            if readiness.is_ok_and(|text| text.contains("the node is starting")) {
+                crate::output::remark(&format!(
+                    "waiting for {base}, which is still starting; check its log, and that the other nodes are running"
+                ));
+            }
+        });
     }
 
     /// Reads a resource below `/api/v1/`.

@@ -48,7 +48,7 @@ const BETWEEN: Duration = Duration::from_secs(1);
 /// # Errors
 /// Fails if the first query fails, or standard output is not a terminal.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let client = arguments.reach.client()?;
+    let client = arguments.reach.quiet_client()?;
     let mut view = View::default();
     view.hear(Instant::now(), Ok(ask::look(&client, &view.wanted())?));
     if arguments.once {

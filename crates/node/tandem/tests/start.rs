@@ -225,6 +225,12 @@ fn a_node_that_waits_for_its_cluster_is_live_and_stops_on_a_signal() {
     wait_for("it lives", &mut running, || get(plan.http, "/healthz") == alive);
     let (status, text) = get(plan.http, "/readyz").expect("an answer");
     assert!(status == 503 && text.contains("starting"), "{status}: {text}");
+
+    let (errors, node) = (folder.path().join("stderr"), format!("http://127.0.73.1:{}", plan.http));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_tandem"));
+    command.args(["cluster", "status", "--node", &node]).stderr(fs::File::create(&errors).expect("created"));
+    let has_explained = || fs::read_to_string(&errors).is_ok_and(|text| text.contains("still starting"));
+    wait_for("a command says why it waits", &mut Running(command.spawn().expect("starts")), has_explained);
     stops_on_signal(&mut running);
 }
 

@@ -48,6 +48,11 @@ impl ClientArgs {
     /// # Errors
     /// client.toml is invalid.
     pub fn client(&self) -> anyhow::Result<Client> {
+        self.quiet_client().inspect(Client::explain_slow_start)
+    }
+
+    /// Like [`Self::client`], for a full-screen view, which a message would disturb.
+    pub(crate) fn quiet_client(&self) -> anyhow::Result<Client> {
         let named = std::env::var_os("TANDEM_CLIENT_CONFIG").map(PathBuf::from);
         let direct = |node| Client::new(node, self.ca.as_ref(), self.token.as_deref(), self.json);
         if let Some(node) = &self.node {
