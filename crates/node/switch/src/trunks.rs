@@ -251,7 +251,8 @@ impl Trunks {
     /// considered down.
     #[must_use]
     pub fn candidates(&self, trunk: &Trunk, now: Instant, seed: u64, all: bool) -> Vec<schema::Gateway> {
-        let Some(gate) = self.known(&trunk.name) else { return Vec::new() };
+        // A call may use a new trunk before its state has been set up.
+        let Some(gate) = self.known(&trunk.name).or_else(|| self.current(trunk)) else { return Vec::new() };
         let rows = trunk.egress.as_ref().map_or(&[][..], |egress| &egress.gateways);
         gate.gateways.lock().trial(rows, now, seed, all)
     }
