@@ -273,13 +273,11 @@ fn missing_parties(here: &Calls, former: NodeIncarnation, call: &Call) -> Vec<Ti
 
 /// Searches for a party after `delay`, and checks the calls that wait only for it.
 async fn find(here: Arc<Calls>, former: NodeIncarnation, party: TiedParty, delay: Duration) {
-    let (postponed, began, mut found) = (&here.takeover.postponed, supervise::now().mono, None);
+    let (postponed, began) = (&here.takeover.postponed, supervise::now().mono);
     let waited = || supervise::now().mono.since(began);
     let is_wanted = || waited() < ABSENCE && postponed.0.lock().searches.contains_key(&former);
     tokio::time::sleep(delay).await;
-    while found.is_none() && is_wanted() {
-        found = probes::search(&here, former.node, &party, waited()).await;
-    }
+    let found = if is_wanted() { probes::search(&here, former.node, &party, is_wanted).await } else { None };
     let mut state = postponed.0.lock();
     let (Some((found, flow)), Some(search)) = (found, state.searches.get_mut(&former)) else { return };
     let hash = census::hash(party.flow);

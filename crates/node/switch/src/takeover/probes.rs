@@ -11,10 +11,11 @@ use ::call::{Call, TiedParty};
 use placement::{Member, NodeId};
 use sip::{Builder, Flow, Method, Name};
 use std::future::pending;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long one search for a party lasts.
+/// How often a search checks that its party is still wanted.
 const SEARCH: Duration = Duration::from_secs(8);
 /// How often a new OPTIONS is sent. Its retransmissions would soon be too rare to notice a reopened NAT.
 const AGAIN: Duration = Duration::from_secs(2);
@@ -97,28 +98,48 @@ pub(super) async fn has_ended(here: &Calls, call: &mut Call, found: &[(Flow, Flo
     true
 }
 
-/// Looks for a flow to a party that avoids the `fenced` node, for a few seconds. The longer the call has `waited`, the
-/// less often the registrar is asked.
-pub(super) async fn search(here: &Calls, fenced: NodeId, party: &TiedParty, waited: Duration) -> Option<(Found, Flow)> {
+/// Looks for a flow to a party that avoids the `fenced` node, for as long as it `is_wanted`.
+pub(super) async fn search(
+    here: &Calls,
+    fenced: NodeId,
+    party: &TiedParty,
+    is_wanted: impl Fn() -> bool,
+) -> Option<(Found, Flow)> {
+    let (began, mut response) = (supervise::now().mono, pin!(here.effects.probes.await_response(party)));
+    let registered = |timeout| registration(here, fenced, party, supervise::now().mono.since(began), timeout);
     tokio::select! {
         biased;
-        Some(found) = registration(here, fenced, party, waited) => Some(found),
-        flow = here.effects.probes.await_response(party) => Some((Found::Reachable, flow)),
-        () = tokio::time::sleep(SEARCH) => None,
+        known = registered(Duration::ZERO) => if let Some(flow) = known {
+            return Some((Found::Reachable, flow));
+        },
+        flow = &mut response => return Some((Found::Reachable, flow)),
     }
-}
-
-async fn registration(here: &Calls, fenced: NodeId, party: &TiedParty, waited: Duration) -> Option<(Found, Flow)> {
-    let edge = if party.flow.edge == 0 { fenced } else { party.flow.edge };
-    let (contact, tried) = (party.contact.clone(), vec![Flow { edge, ..party.flow }]);
-    let mut absent = Absent { mark: 0, party: party.registrant.clone()?, contact, tried, waited, timeout: SEARCH };
-    for (timeout, found) in [(Duration::ZERO, Found::Reachable), (SEARCH, Found::FailedOver)] {
-        absent.timeout = timeout;
-        if let Some(flow) =
-            registrations::returned(&here.effects.registrar, &absent).await.filter(|flow| flow.edge != fenced)
-        {
-            return Some((found, flow));
+    while is_wanted() {
+        tokio::select! {
+            biased;
+            Some(flow) = registered(SEARCH) => return Some((Found::FailedOver, flow)),
+            flow = &mut response => {
+                // A REGISTER to this node may be what has opened the party's NAT.
+                let has_registered = registered(Duration::ZERO).await.is_some();
+                return Some((if has_registered { Found::FailedOver } else { Found::Reachable }, flow));
+            }
+            () = tokio::time::sleep(SEARCH) => {}
         }
     }
     None
+}
+
+/// Waits up to `timeout` for a registration at another node. The longer the call has `waited`, the less often the
+/// registrar is asked.
+async fn registration(
+    here: &Calls,
+    fenced: NodeId,
+    party: &TiedParty,
+    waited: Duration,
+    timeout: Duration,
+) -> Option<Flow> {
+    let edge = if party.flow.edge == 0 { fenced } else { party.flow.edge };
+    let (contact, tried) = (party.contact.clone(), vec![Flow { edge, ..party.flow }]);
+    let absent = Absent { mark: 0, party: party.registrant.clone()?, contact, tried, waited, timeout };
+    registrations::returned(&here.effects.registrar, &absent).await.filter(|flow| flow.edge != fenced)
 }
