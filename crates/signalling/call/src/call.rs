@@ -18,6 +18,7 @@ use crate::records::linked_calls;
 use crate::state::{Clearing, State, Transferring, placing};
 use crate::takeover::checkpoint::{self, Checkpoint};
 use crate::takeover::format::Snapshot;
+use crate::takeover::linked_silence;
 use crate::takeover::moving::Moving;
 use crate::takeover::restore::restore;
 use crate::takeover::undo::{Restored, Undone};
@@ -325,6 +326,9 @@ impl Call {
                 self.core.refuse(env, request.server, 200);
                 next = self.restart_media(env, Some(request.side));
                 continue;
+            }
+            if let (Event::Request(request), Some(call)) = (&event, self.state.answered_mut()) {
+                linked_silence::on_request(&self.core, env, call, request);
             }
             let state = std::mem::replace(&mut self.state, State::Over);
             self.state = match (state, &mut self.moving) {

@@ -434,6 +434,11 @@ impl Core {
         Some(self.paths.first()?.leg(side))
     }
 
+    /// Whether the party on `side` is another call, as after an attended transfer.
+    pub(crate) fn is_linked(&self, side: MediaSide) -> bool {
+        self.leg(side).is_some_and(|leg| leg.flow.is_between_calls() && !leg.is_local())
+    }
+
     /// The party on one side of an answered call.
     pub(crate) fn party(&self, side: MediaSide) -> Option<Source> {
         let leg = self.paths.first()?.leg(side);

@@ -8,6 +8,7 @@
 pub(crate) mod checkpoint;
 pub(crate) mod extension;
 pub(crate) mod format;
+pub(crate) mod linked_silence;
 pub(crate) mod moving;
 pub(crate) mod reinvite;
 pub(crate) mod restart_setup;

@@ -25,13 +25,28 @@ pub(crate) struct Connected {
     pub(crate) answered: Instant,
     /// The side that hung up during a transfer, and when.
     pub(crate) left: Option<(MediaSide, Now)>,
+    pub(crate) early_end: Option<Box<EarlyEnd>>,
+}
+
+/// The reasons to bill a call for less than it lasts.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct EarlyEnd {
     /// The actual end time, if the call ended earlier than the switch detected, as with an RTP timeout.
-    pub(crate) over_since: Option<Box<Now>>,
+    pub(crate) over_since: Option<Now>,
+    /// Set while a linked call waits for its party after a takeover.
+    pub(crate) linked_silence: Option<LinkedSilence>,
+}
+
+/// A linked call's report of when the audio stopped.
+#[derive(Clone, Debug)]
+pub(crate) struct LinkedSilence {
+    pub(crate) since: Now,
+    pub(crate) expires: Instant,
 }
 
 impl Connected {
     pub(crate) const fn new(callee: Callee, answered: Instant, until: Instant) -> Self {
-        Self { callee, side: MediaSide::B, other: None, until, answered, left: None, over_since: None }
+        Self { callee, side: MediaSide::B, other: None, until, answered, left: None, early_end: None }
     }
 
     /// The CDR row of a side's leg, if we sent that leg's INVITE.
@@ -107,16 +122,23 @@ impl Connected {
 
     /// Backdates the end of the call to when its media was last seen, but not to before the answer.
     pub(crate) fn ended_at(mut self: Box<Self>, at: Now) -> Box<Self> {
-        let answered = self.callee.answered.unwrap_or_default();
-        self.over_since = Some(Box::new(Now { mono: at.mono.max(self.answered), wall: at.wall.max(answered) }));
+        self.early_end.get_or_insert_default().over_since = Some(self.not_before_answer(at));
         self
+    }
+
+    fn not_before_answer(&self, at: Now) -> Now {
+        Now { mono: at.mono.max(self.answered), wall: at.wall.max(self.callee.answered.unwrap_or_default()) }
     }
 
     /// The context for closing a side's CDR row, with its time set to when that leg ended. A transferor's BYE ends
     /// only a carrier's leg. The charges of a call to a customer last while the other party waits for the new one.
     pub(crate) fn end_of<'a>(&self, side: MediaSide, env: &Env<'a>) -> Env<'a> {
         let left = self.left.filter(|(left, _)| *left == side && !self.callee_of(side).is_some_and(is_inbound_sale));
-        Env { now: left.map(|(_, at)| at).or(self.over_since.as_deref().copied()).unwrap_or(env.now), ..*env }
+        let over = self.early_end.as_ref().and_then(|end| {
+            let silent = end.linked_silence.as_ref().filter(|it| env.now.mono < it.expires);
+            end.over_since.into_iter().chain(silent.map(|it| self.not_before_answer(it.since))).min_by_key(|at| at.mono)
+        });
+        Env { now: left.map(|(_, at)| at).or(over).unwrap_or(env.now), ..*env }
     }
 }
 

@@ -93,7 +93,7 @@ impl Connected {
         if let Some(end) = ended {
             let late = u64::try_from(now.since(end).as_millis()).unwrap_or(u64::MAX);
             let over = Now { mono: end, wall: Wall(env.now.wall.0.saturating_sub(late)) };
-            self.over_since.get_or_insert_with(|| Box::new(over));
+            self.early_end.get_or_insert_default().over_since.get_or_insert(over);
             return true;
         }
         self.callees_mut().for_each(|callee| callee.ask(core, now));

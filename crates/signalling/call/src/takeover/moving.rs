@@ -16,7 +16,8 @@ use crate::records::answered::{Connected, answered_legs};
 use crate::records::charging::Ending;
 use crate::setup::final_response;
 use crate::state::{Clearing, State};
-use crate::takeover::reinvite::{NotMoved, Stage, TakeoverReinvite};
+use crate::takeover::linked_silence;
+use crate::takeover::reinvite::{MISSING, NotMoved, Stage, TakeoverReinvite};
 use crate::takeover::undo::{Restored, Undone};
 use crate::transfer::{refer, transferor};
 use bytes::Bytes;
@@ -46,6 +47,8 @@ pub(crate) struct Moving {
     heard: Now,
     /// The parties have already moved, and only their media is being restarted.
     is_restart: bool,
+    /// When to check whether a linked call must be told that its party is missing.
+    report_at: Option<Instant>,
     legs: [TakeoverReinvite; 2],
     /// As in [`Undone`]. Each 2xx is kept until this node has resent it.
     pub(super) answers: [Option<Bytes>; 2],
@@ -120,6 +123,7 @@ impl Moving {
         } else {
             core.resources.anchor(&mut core.out, ports);
             moving.ports_until = Some(env.now.mono + env.settings.max_wait);
+            moving.report_at = SIDES.into_iter().any(|side| core.is_linked(side)).then(|| env.now.mono + MISSING);
         }
         Some(Box::new(moving))
     }
@@ -143,7 +147,7 @@ impl Moving {
         core.out.push_back(Effect::Event(Count::MediaRestarted));
         let mut moving = Box::new(Self { heard: env.now, is_restart: true, ..Self::default() });
         for side in SIDES.into_iter().filter(|side| Some(*side) != requester) {
-            if core.leg(side).is_some_and(|leg| leg.flow.is_between_calls() && !leg.is_local()) {
+            if core.is_linked(side) {
                 let request = Request::new(env, "OPTIONS", Purpose::FireAndForget, RESTART);
                 core.request(env, side, Request { content_type: "text/plain", ..request }, |_| {});
             } else {
@@ -155,8 +159,7 @@ impl Moving {
 
     /// Whether a linked call asks for [`Self::restart`].
     pub(crate) fn is_restart_request(core: &Core, Incoming { side, message, .. }: &Incoming) -> bool {
-        let is_linked = core.leg(*side).is_some_and(|leg| leg.flow.is_between_calls());
-        is_linked && message.method() == Method::Options && message.body() == RESTART
+        core.is_linked(*side) && message.method() == Method::Options && message.body() == RESTART
     }
 
     /// The time to which a further failure would bill the call, if the parties have not confirmed it since.
@@ -178,7 +181,9 @@ impl Moving {
     }
 
     pub(crate) fn poll_timeout(&self, call: &Connected) -> Instant {
-        let own = self.ports_until.or_else(|| self.legs.iter().filter_map(TakeoverReinvite::poll_timeout).min());
+        let own = self
+            .ports_until
+            .or_else(|| self.legs.iter().filter_map(TakeoverReinvite::poll_timeout).chain(self.report_at).min());
         own.map_or(call.until, |own| own.min(call.until))
     }
 
@@ -271,6 +276,9 @@ impl Moving {
         let is_joined = core.paths.get(path).is_some_and(|path| path.leg(side).flow.is_between_calls());
         if method == Method::Invite && is_joined && self.ports_until.is_none() {
             // The other call is being taken over too. Answer locally, or each would wait for the other.
+            if !self.legs[side.index()].is_done() {
+                self.legs[side.index()].confirm_old_answer(core);
+            }
             local::renew(core, env, &request);
             return State::Connected(call);
         }
@@ -282,6 +290,7 @@ impl Moving {
         }
         if method == Method::Bye && core.is_leaving(side) {
             self.legs[side.index()].stage = Stage::Done;
+            self.legs[side.other().index()].end_silence(env.now.mono);
             return call.on_event(core, env, Event::Request(request));
         }
         let is_silent = self.is_silent(core, env, side.other());
@@ -292,7 +301,9 @@ impl Moving {
     /// Whether a party has no audio until it reconnects. That wait is not billed if the call ends first.
     fn is_silent(&self, core: &Core, env: &Env<'_>, side: MediaSide) -> bool {
         self.legs[side.index()].is_missing(env.now.mono)
-            && (core.registrant(0, side).is_some() || core.inbound_flow(side, env.locals).is_some())
+            && (core.is_linked(side.other())
+                || core.registrant(0, side).is_some()
+                || core.inbound_flow(side, env.locals).is_some())
             && core.resources.is_anchored()
     }
 
@@ -307,9 +318,27 @@ impl Moving {
             Some(_) => return call.ended_at(self.heard).end(core, env, 47, "relay did not answer"),
             None => {}
         }
+        self.report_silence(core, env);
         let mut advance = |side: MediaSide| self.legs[side.index()].on_timer(core, env).map_err(|why| (side, why));
         let result = advance(MediaSide::A).and_then(|()| advance(MediaSide::B));
         self.follow(core, env, call, result)
+    }
+
+    /// Tells a linked call once that the other party is missing. The report must not overtake the link's re-INVITE.
+    fn report_silence(&mut self, core: &mut Core, env: &Env<'_>) {
+        let now = env.now.mono;
+        if self.report_at.take_if(|at| *at <= now).is_none() {
+            return;
+        }
+        let leg = |side: MediaSide| &self.legs[side.index()];
+        let is_due =
+            |link: &MediaSide| core.is_linked(*link) && leg(*link).is_done() && leg(link.other()).is_missing(now);
+        if let Some(link) = SIDES.into_iter().find(is_due) {
+            linked_silence::report(core, env, link, self.heard.mono);
+            self.legs[link.index()] = TakeoverReinvite::after_silence(link, now);
+        } else {
+            self.report_at = Some(now + MISSING);
+        }
     }
 
     /// Goes on after a step of a leg. If its party did not move, the call ends when its media was last seen.
@@ -324,6 +353,9 @@ impl Moving {
             if !self.legs.iter().any(TakeoverReinvite::is_pausing) {
                 self.legs.iter_mut().for_each(|leg| leg.resume_by(env.now.mono + IN_FLIGHT));
             }
+            if self.legs.iter().any(TakeoverReinvite::is_done) {
+                self.legs.iter_mut().for_each(|leg| leg.end_silence(env.now.mono));
+            }
             if self.legs[MediaSide::A.index()].is_done() {
                 self.pass_answer(core, env);
             }
@@ -334,6 +366,7 @@ impl Moving {
         if why == NotMoved::Gone && core.is_leaving(side) {
             core.depart(env, side);
             (call.left, self.legs[side.index()].stage) = (Some((side, self.heard)), Stage::Done);
+            self.legs[side.other().index()].end_silence(env.now.mono);
             return State::Connected(call);
         }
         let (outcome, ending) = match why {

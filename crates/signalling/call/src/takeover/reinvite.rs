@@ -32,7 +32,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(32);
 const LONGEST_INACTIVE: Duration = Duration::from_secs(2);
 
 /// The time without a response after which a party is assumed to have had no audio since the takeover.
-const MISSING: Duration = Duration::from_secs(5);
+pub(super) const MISSING: Duration = Duration::from_secs(5);
 
 /// The state of the re-INVITE that moves one leg to the node that has taken the call over. By default none is needed.
 #[derive(Clone, Debug, Default)]
@@ -43,6 +43,8 @@ pub(crate) struct TakeoverReinvite {
     began: Instant,
     /// The party may have registered at another node while the takeover was postponed.
     was_postponed: bool,
+    /// The party has received any 200 that was sent before this node took over.
+    has_old_answer: bool,
     tries: u8,
     unreachable: u8,
     /// The session interval adopted from a 422.
@@ -62,7 +64,7 @@ enum Kind {
     Move,
     /// To stop its media with `a=inactive`. The session state and the relay do not change.
     Pause,
-    /// To end the pause that it has accepted.
+    /// To end the pause that it has accepted, or the silence that was reported to a linked call.
     Resume,
     /// To end a pause that got no response, in case only the responses were lost.
     Undo,
@@ -77,7 +79,7 @@ impl Kind {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Stage {
-    /// The re-INVITE must wait until the other party has answered this party's SDP offer.
+    /// The re-INVITE must wait until the other party has answered this party's SDP offer, or has moved.
     Waiting,
     /// The re-INVITE is due at this time.
     Due(Instant),
@@ -106,6 +108,26 @@ impl TakeoverReinvite {
 
     pub(super) fn pause(side: MediaSide, at: Instant) -> Self {
         Self { kind: Kind::Pause, ..Self::new(side, at) }
+    }
+
+    /// The re-INVITE that withdraws a report to a linked call. It waits for [`Self::end_silence`].
+    pub(super) fn after_silence(side: MediaSide, now: Instant) -> Self {
+        Self { kind: Kind::Resume, stage: Stage::Waiting, has_old_answer: true, ..Self::new(side, now) }
+    }
+
+    /// Stops resending the previous owner's 200, because the party has accepted or sent a re-INVITE. A later 200, to a
+    /// linked call's own re-INVITE, must still be resent until its ACK.
+    pub(super) fn confirm_old_answer(&mut self, core: &mut Core) {
+        if !std::mem::replace(&mut self.has_old_answer, true) {
+            core.tx.answers.retain(|answer| answer.side != self.side);
+        }
+    }
+
+    /// Notes that the other party has moved.
+    pub(super) fn end_silence(&mut self, now: Instant) {
+        if (self.kind, self.stage) == (Kind::Resume, Stage::Waiting) {
+            (self.stage, self.began) = (Stage::Due(now), now);
+        }
     }
 
     pub(super) fn is_pausing(&self) -> bool {
@@ -235,8 +257,7 @@ impl TakeoverReinvite {
             300.. if self.kind == Kind::Pause && code != 481 => self.stage = Stage::Done,
             200..300 => {
                 self.count(core, Moved::Answered);
-                // A party that accepts the re-INVITE has received the previous owner's 200.
-                core.tx.answers.retain(|answer| answer.side != self.side);
+                self.confirm_old_answer(core);
                 crate::transfer::reinvite::on_refreshed(core, env, self.side, client, message);
                 self.stage = Stage::Done;
             }

@@ -241,6 +241,46 @@ fn two_joined_calls_go_on_when_their_node_is_gone() {
 }
 
 #[test]
+fn linked_calls_survive_lost_messages_in_a_takeover() {
+    for seed in 0..60 {
+        let mut world = consulting();
+        refer(&mut world, BOB, LINE_TWO);
+        world.run_for(SECOND * 10);
+        world.net = testkit::net::Net::new(seed, Faults { loss: 300, duplication: 0, jitter_ms: 20 });
+        world.fail_over(SECOND);
+        world.run_for(SECOND);
+        world.net.set_faults(Faults::default());
+        world.run_for(SECOND * 60);
+        assert_joined(&world);
+    }
+}
+
+#[test]
+fn neither_linked_call_bills_the_wait_for_a_party_unless_it_returns() {
+    for (missing, other) in [(ALICE, CAROL), (CAROL, ALICE)] {
+        for (returns, hangs_up) in [(false, false), (false, true), (true, true)] {
+            let mut world = consulting();
+            refer(&mut world, BOB, LINE_TWO);
+            world.run_for(SECOND * 10);
+            world.agents[missing].script.unresponsive = true;
+            world.fail_over(SECOND);
+            let heard = world.now.wall.0 - 1_000;
+            world.run_for(SECOND * 10);
+            world.agents[missing].script.unresponsive = !returns;
+            world.run_for(SECOND * 10);
+            let expected = if returns { world.now.wall.0 } else { heard };
+            if hangs_up {
+                world.act(other, testkit::Agent::hang_up);
+            }
+            world.run_for(SECOND * 150);
+            let ends: Vec<u64> = world.node.rows.iter().filter(|row| row.is_final).map(|row| row.ended.0).collect();
+            let is_right = ends.len() == 2 && ends.iter().all(|end| end.abs_diff(expected) < 100);
+            assert!(is_right, "{ends:?}, not {expected}: {missing} {returns} {hangs_up}");
+        }
+    }
+}
+
+#[test]
 fn linked_calls_restart_their_media_together() {
     for reported in [&[0][..], &[1], &[0, 1]] {
         let mut world = consulting();
