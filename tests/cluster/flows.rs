@@ -216,6 +216,7 @@ fn postponed_calls_that_do_not_fit_on_one_node_go_to_another() {
     let kept = |name| cluster.member(name).metric("tandem_checkpoints_kept", "");
     let mut calls = 0;
     while kept(OTHERS[0]) < 3.0 {
+        assert!(calls < 200, "{} never became the standby", OTHERS[0]);
         pbx.dial(&cluster.member(EDGE).sip(), number, WAIT).expect("answered");
         calls += 1;
         wait_until("the call has a replica", WAIT, || kept(OTHERS[0]) + kept(OTHERS[1]) >= calls as f64);
