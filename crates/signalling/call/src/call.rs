@@ -328,7 +328,7 @@ impl Call {
                 continue;
             }
             if let (Event::Request(request), Some(call)) = (&event, self.state.answered_mut()) {
-                linked_silence::on_request(&self.core, env, call, request);
+                linked_silence::on_request(&mut self.core, env, call, request);
             }
             let state = std::mem::replace(&mut self.state, State::Over);
             self.state = match (state, &mut self.moving) {

@@ -30,6 +30,8 @@ pub const QUEUE_TIMEOUT: &str = "queue timeout";
 
 /// The CDR reason for a call that a party has ended on another node.
 pub const ENDED_ELSEWHERE: &str = "ended elsewhere";
+/// The CDR reason for a call that ended while its node was down.
+pub(crate) const ENDED_WHILE_DOWN: &str = "ended_while_down";
 /// The reason in the extra row of a carrier's answer that was released at once.
 pub const NOT_USED: &str = "answer not used";
 /// The CDR reason of a call that a fraud incident ends.

@@ -18,6 +18,9 @@ use sip::{Message, Method, Name};
 /// In place of a transaction of ours that waits for the SDP answer in an ACK, when the offer was our own.
 pub(super) const OWN_OFFER: u32 = 0;
 
+/// The Subject of a takeover re-INVITE to a linked call.
+pub(crate) const MOVE_SUBJECT: &str = "Takeover";
+
 /// Answers a request locally. Returns `false` if it has to be forwarded.
 pub(crate) fn answer(core: &mut Core, env: &Env<'_>, request: &Incoming) -> bool {
     let Incoming { server, side, ref message, .. } = *request;
@@ -25,12 +28,22 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, request: &Incoming) -> bool
         // RFC 3261 §11.2: a check that the dialog still exists.
         (Method::Options, _) => respond(core, env, request, None, None, None),
         (Method::Update, false) => refresh(core, env, request),
+        (Method::Invite, true) if is_move_of_link(core, request) => renew(core, env, request),
         (Method::Refer, _) if replaces::names_dialog(message) => core.refuse(env, server, 603),
         (Method::Info, _) => return digits::convert(core, env, server, side, message, false),
         (Method::Prack, _) if core.is_prack_per_leg(core.trunk_at(MediaSide::B)) => answer_prack(core, env, request),
         _ => return false,
     }
     true
+}
+
+/// Whether a re-INVITE only says that the linked call has moved. Our party may have audio but get no SIP, so it is not
+/// asked. A further linked call is, because the request also withdraws a report of silence.
+fn is_move_of_link(core: &Core, Incoming { side, message, .. }: &Incoming) -> bool {
+    (core.is_linked(*side) && !core.is_linked(side.other()))
+        && message.to_tag().is_some()
+        && message.get(Name::Subject) == Some(MOVE_SUBJECT)
+        && message.sdp().is_some_and(|offer| core.media.is_repetition(*side, &offer))
 }
 
 /// Answers the PRACK of a reliable response of ours (RFC 3262 §5).

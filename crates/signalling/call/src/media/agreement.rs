@@ -54,6 +54,20 @@ impl Media {
     /// Whether an offer changes nothing for the other side: it only refreshes the session, or changes an address that
     /// the relay hides.
     pub(crate) fn is_no_news(&self, side: MediaSide, body: &Bytes) -> bool {
+        self.is_unchanged(side, body, |a, b| a.formats().eq(b.formats()) && a.payloads().eq(b.payloads()))
+    }
+
+    /// Like [`Self::is_no_news`], for the offer of a takeover, which omits the codecs that were not negotiated.
+    pub(crate) fn is_repetition(&self, side: MediaSide, body: &Bytes) -> bool {
+        self.is_unchanged(side, body, |before, now| now.payloads().all(|kept| before.payloads().any(|it| it == kept)))
+    }
+
+    fn is_unchanged(
+        &self,
+        side: MediaSide,
+        body: &Bytes,
+        keeps_codecs: fn(Description<'_>, Description<'_>) -> bool,
+    ) -> bool {
         let (Some(before), Ok(now)) = (self.received(side), Session::from_bytes(body.clone())) else { return false };
         let now = self.align_offer(side, &now).unwrap_or(now);
         // Keys that terminate here do not concern the other side.
@@ -61,8 +75,7 @@ impl Media {
         let is_same = |(a, b): (Description<'_>, Description<'_>)| {
             (a.kind(), a.is_rtp(), a.is_rejected(), a.direction())
                 == (b.kind(), b.is_rtp(), b.is_rejected(), b.direction())
-                && a.formats().eq(b.formats())
-                && a.payloads().eq(b.payloads())
+                && keeps_codecs(a, b)
                 && (!passes_keys || (a.proto() == b.proto() && a.cryptos().eq(b.cryptos())))
                 && (!self.bypasses() || a.rtp_address() == b.rtp_address())
         };

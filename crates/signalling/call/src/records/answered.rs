@@ -130,14 +130,18 @@ impl Connected {
         Now { mono: at.mono.max(self.answered), wall: at.wall.max(self.callee.answered.unwrap_or_default()) }
     }
 
+    /// When the audio stopped, if a linked call is waiting for its party.
+    pub(crate) fn linked_silence(&self, env: &Env<'_>) -> Option<Now> {
+        let silence = self.early_end.as_ref()?.linked_silence.as_ref()?;
+        (env.now.mono < silence.expires).then(|| self.not_before_answer(silence.since))
+    }
+
     /// The context for closing a side's CDR row, with its time set to when that leg ended. A transferor's BYE ends
     /// only a carrier's leg. The charges of a call to a customer last while the other party waits for the new one.
     pub(crate) fn end_of<'a>(&self, side: MediaSide, env: &Env<'a>) -> Env<'a> {
         let left = self.left.filter(|(left, _)| *left == side && !self.callee_of(side).is_some_and(is_inbound_sale));
-        let over = self.early_end.as_ref().and_then(|end| {
-            let silent = end.linked_silence.as_ref().filter(|it| env.now.mono < it.expires);
-            end.over_since.into_iter().chain(silent.map(|it| self.not_before_answer(it.since))).min_by_key(|at| at.mono)
-        });
+        let over = self.early_end.as_ref().and_then(|end| end.over_since);
+        let over = over.into_iter().chain(self.linked_silence(env)).min_by_key(|at| at.mono);
         Env { now: left.map(|(_, at)| at).or(over).unwrap_or(env.now), ..*env }
     }
 }

@@ -7,7 +7,7 @@ use crate::core::transactions::Purpose;
 use crate::dialog::bye::ByeReason;
 use crate::dialog::{forward, replaces, session_timers};
 use crate::effect::{Effect, MediaSide, Point};
-use crate::record::EndedBy;
+use crate::record::{ENDED_WHILE_DOWN, EndedBy};
 use crate::records::answered::Connected;
 use crate::records::charging::{Callee, Ending};
 use crate::setup::caller_probe;
@@ -169,8 +169,9 @@ impl Connected {
             self.left.get_or_insert((side, env.now));
             return State::Connected(self);
         }
+        let reason = if core.is_linked(side) && self.linked_silence(env).is_some() { ENDED_WHILE_DOWN } else { "bye" };
         // `release` determines `ended_by` for each row.
-        let ending = Ending::new(200, message.q850().unwrap_or(16), EndedBy::Switch, "bye");
+        let ending = Ending::new(200, message.q850().unwrap_or(16), EndedBy::Switch, reason);
         // Record the end before the 200, so that charging stops even if this node fails.
         Clearing::note_end(core, env, &self, Some(side), &ending);
         core.refuse(env, server, 200);

@@ -1,6 +1,7 @@
 //! Tells a linked call that a party has had no audio since a takeover, so that it does not bill the wait either.
 //!
 //! The report is an OPTIONS, which earlier releases ignore and no party can forge. The next re-INVITE withdraws it.
+//! It is repeated, so that it needs no checkpoint, and is passed along a chain of transfers.
 
 use crate::context::Env;
 use crate::core::event::Incoming;
@@ -14,6 +15,8 @@ use std::time::Duration;
 
 /// The start of a report's body. The milliseconds since the last audio follow.
 const HEADING: &str = "silent\n";
+/// How often a report is sent.
+pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 /// How long a report counts. By then the party has returned, or its call has ended.
 const VALIDITY: Duration = Duration::from_secs(100);
 
@@ -25,7 +28,12 @@ pub(super) fn report(core: &mut Core, env: &Env<'_>, side: MediaSide, since: Ins
 }
 
 /// Notes a request that is a report or withdraws one. It is then answered as usual.
-pub(crate) fn on_request(core: &Core, env: &Env<'_>, call: &mut Connected, Incoming { side, message, .. }: &Incoming) {
+pub(crate) fn on_request(
+    core: &mut Core,
+    env: &Env<'_>,
+    call: &mut Connected,
+    Incoming { side, message, .. }: &Incoming,
+) {
     if !core.is_linked(*side) {
         return;
     }
@@ -38,5 +46,10 @@ pub(crate) fn on_request(core: &Core, env: &Env<'_>, call: &mut Connected, Incom
         let since = super::ago(env.now, Duration::from_millis(ms));
         call.early_end.get_or_insert_default().linked_silence =
             Some(LinkedSilence { since, expires: env.now.mono + VALIDITY });
+        // A report must not overtake a request (RFC 3261 §12.2.2).
+        let is_busy = core.tx.clients.iter().any(|it| it.side == side.other() && it.is_needed() && it.is_calling());
+        if core.is_linked(side.other()) && !is_busy {
+            report(core, env, side.other(), since.mono);
+        }
     }
 }

@@ -11,13 +11,13 @@ use crate::core::{Core, Request};
 use crate::dialog::bye::ByeReason;
 use crate::dialog::{ack, local, replaces};
 use crate::effect::{Effect, Event as Count, MediaSide, Point, SIDES};
-use crate::record::{ENDED_ELSEWHERE, EndedBy, Record};
+use crate::record::{ENDED_ELSEWHERE, ENDED_WHILE_DOWN, EndedBy, Record};
 use crate::records::answered::{Connected, answered_legs};
 use crate::records::charging::Ending;
 use crate::setup::final_response;
 use crate::state::{Clearing, State};
 use crate::takeover::linked_silence;
-use crate::takeover::reinvite::{MISSING, NotMoved, Stage, TakeoverReinvite};
+use crate::takeover::reinvite::{NotMoved, Stage, TakeoverReinvite};
 use crate::takeover::undo::{Restored, Undone};
 use crate::transfer::{refer, transferor};
 use bytes::Bytes;
@@ -34,9 +34,6 @@ const IN_FLIGHT: Duration = Duration::from_millis(200);
 
 /// The body of the OPTIONS that asks a linked call to restart its media. Earlier releases ignore it.
 const RESTART: &[u8] = b"restart media\n";
-
-/// The CDR reason for a call that ended while its node was down.
-pub(super) const ENDED_WHILE_DOWN: &str = "ended_while_down";
 
 /// The progress of moving both legs to this node.
 #[derive(Clone, Debug, Default)]
@@ -123,7 +120,8 @@ impl Moving {
         } else {
             core.resources.anchor(&mut core.out, ports);
             moving.ports_until = Some(env.now.mono + env.settings.max_wait);
-            moving.report_at = SIDES.into_iter().any(|side| core.is_linked(side)).then(|| env.now.mono + MISSING);
+            moving.report_at =
+                SIDES.into_iter().any(|side| core.is_linked(side)).then(|| env.now.mono + linked_silence::INTERVAL);
         }
         Some(Box::new(moving))
     }
@@ -301,7 +299,8 @@ impl Moving {
     /// Whether a party has no audio until it reconnects. That wait is not billed if the call ends first.
     fn is_silent(&self, core: &Core, env: &Env<'_>, side: MediaSide) -> bool {
         self.legs[side.index()].is_missing(env.now.mono)
-            && (core.is_linked(side.other())
+            && (core.is_linked(side)
+                || core.is_linked(side.other())
                 || core.registrant(0, side).is_some()
                 || core.inbound_flow(side, env.locals).is_some())
             && core.resources.is_anchored()
@@ -324,7 +323,7 @@ impl Moving {
         self.follow(core, env, call, result)
     }
 
-    /// Tells a linked call once that the other party is missing. The report must not overtake the link's re-INVITE.
+    /// Tells a linked call that the other party is missing. The report must not overtake the link's re-INVITE.
     fn report_silence(&mut self, core: &mut Core, env: &Env<'_>) {
         let now = env.now.mono;
         if self.report_at.take_if(|at| *at <= now).is_none() {
@@ -332,13 +331,12 @@ impl Moving {
         }
         let leg = |side: MediaSide| &self.legs[side.index()];
         let is_due =
-            |link: &MediaSide| core.is_linked(*link) && leg(*link).is_done() && leg(link.other()).is_missing(now);
+            |link: &MediaSide| core.is_linked(*link) && leg(*link).is_idle() && leg(link.other()).is_missing(now);
         if let Some(link) = SIDES.into_iter().find(is_due) {
             linked_silence::report(core, env, link, self.heard.mono);
             self.legs[link.index()] = TakeoverReinvite::after_silence(link, now);
-        } else {
-            self.report_at = Some(now + MISSING);
         }
+        self.report_at = Some(now + linked_silence::INTERVAL);
     }
 
     /// Goes on after a step of a leg. If its party did not move, the call ends when its media was last seen.

@@ -8,12 +8,12 @@ use crate::context::Env;
 use crate::core::event::Loss;
 use crate::core::transactions::Purpose;
 use crate::core::{Core, Request, trunk_rules};
-use crate::dialog::{abandoned_invite, ack, glare};
+use crate::dialog::{abandoned_invite, ack, glare, local};
 use crate::effect::{Effect, Event as Count, MediaSide, Moved};
 use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::session_timer::{Policy, SessionTimer};
-use sip::{Message, Method, Outline};
+use sip::{Message, Method, Name, Outline};
 use std::time::Duration;
 
 /// The most takeover re-INVITEs sent per leg, regardless of the responses.
@@ -32,7 +32,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(32);
 const LONGEST_INACTIVE: Duration = Duration::from_secs(2);
 
 /// The time without a response after which a party is assumed to have had no audio since the takeover.
-pub(super) const MISSING: Duration = Duration::from_secs(5);
+const MISSING: Duration = Duration::from_secs(5);
 
 /// The state of the re-INVITE that moves one leg to the node that has taken the call over. By default none is needed.
 #[derive(Clone, Debug, Default)]
@@ -130,6 +130,11 @@ impl TakeoverReinvite {
         }
     }
 
+    /// Whether the leg has moved, and at most waits for [`Self::end_silence`].
+    pub(super) fn is_idle(&self) -> bool {
+        self.is_done() || (self.kind, self.stage) == (Kind::Resume, Stage::Waiting)
+    }
+
     pub(super) fn is_pausing(&self) -> bool {
         self.kind == Kind::Pause && !self.is_done()
     }
@@ -216,7 +221,12 @@ impl TakeoverReinvite {
         let purpose = if self.kind.is_optional() { Purpose::MediaRestart } else { Purpose::AfterTakeover(self.side) };
         let request = Request::new(env, "INVITE", purpose, &body);
         let min_se = self.interval.map_or(env.settings.min_se, |policy| policy.min_seconds);
-        let sent = core.request(env, self.side, Request { min_se, ..request }, |_| {});
+        let is_linked = core.is_linked(self.side);
+        let sent = core.request(env, self.side, Request { min_se, ..request }, |invite| {
+            if is_linked {
+                invite.add(Name::Subject, local::MOVE_SUBJECT);
+            }
+        });
         if let Some(client) = sent.filter(|_| self.was_postponed) {
             core.seek(env.now.mono, client);
         }

@@ -13,6 +13,8 @@ const ALICE: usize = 0;
 const BOB: usize = 1;
 const CAROL: usize = 2;
 const LINE_TWO: usize = 3;
+const CAROL_LINE_TWO: usize = 4;
+const ERIN: usize = 5;
 
 /// Alice talks to Bob, who holds her and talks to Carol on his second line.
 fn consulting() -> World {
@@ -20,8 +22,12 @@ fn consulting() -> World {
 }
 
 fn consulting_with(view: routing::View) -> World {
-    let [alice, others @ ..]: [Script; 4] = std::array::from_fn(|_| Script::default());
-    let mut world = World::new(5, Faults::default(), alice, others.into());
+    consulting_among(4, view)
+}
+
+fn consulting_among(agents: usize, view: routing::View) -> World {
+    let mut world =
+        World::new(5, Faults::default(), Script::default(), (1..agents).map(|_| Script::default()).collect());
     world.node.view = view;
     world.call("442071230000");
     world.run_for(SECOND * 2);
@@ -255,27 +261,66 @@ fn linked_calls_survive_lost_messages_in_a_takeover() {
     }
 }
 
+/// Bob has transferred Alice to Carol. With three `calls`, Carol has transferred her on to Erin.
+fn chain(calls: usize) -> World {
+    let more = "[[plan.route]]\nprefix = '31'\ntrunks = ['erin']\n\
+                [[trunk]]\nname = 'erin'\negress.gateways = [{ address = '192.0.2.6:5060' }]\n\
+                [[trunk]]\nname = 'carol-2'\naccount = 'acme'\n\
+                ingress = { from = ['192.0.2.5'], plan = 'all', caller_policy = 'pass' }\n";
+    let mut world = consulting_among(6, testkit::tables::view(&(testkit::tables::transfers_toml("") + more)));
+    refer(&mut world, BOB, LINE_TWO);
+    world.run_for(SECOND * 10);
+    if calls == 3 {
+        world.act(CAROL_LINE_TWO, |agent, now| agent.call(now, "31201234567"));
+        world.run_for(SECOND * 2);
+        refer(&mut world, CAROL, CAROL_LINE_TWO);
+        world.run_for(SECOND * 10);
+        assert!(world.agents[CAROL].seen.ended, "{}", world.trace());
+    }
+    world
+}
+
 #[test]
-fn neither_linked_call_bills_the_wait_for_a_party_unless_it_returns() {
-    for (missing, other) in [(ALICE, CAROL), (CAROL, ALICE)] {
-        for (returns, hangs_up) in [(false, false), (false, true), (true, true)] {
-            let mut world = consulting();
-            refer(&mut world, BOB, LINE_TWO);
+fn linked_calls_continue_when_both_parties_return_late() {
+    for (calls, last) in [(2, CAROL), (3, ERIN)] {
+        let mut world = chain(calls);
+        [ALICE, last].into_iter().for_each(|party| world.agents[party].script.unresponsive = true);
+        world.fail_over(SECOND);
+        for party in [ALICE, last] {
             world.run_for(SECOND * 10);
+            world.agents[party].script.unresponsive = false;
+        }
+        world.run_for(SECOND * 20);
+        let expected = world.now.wall.0;
+        world.act(ALICE, testkit::Agent::hang_up);
+        world.run_for(SECOND * 150);
+        let in_full = world.node.rows.iter().filter(|row| row.is_final && row.ended.0.abs_diff(expected) < 100);
+        assert_eq!(in_full.count(), calls, "{}", world.trace());
+    }
+}
+
+#[test]
+fn no_linked_call_bills_the_wait_for_a_party_unless_it_returns() {
+    for (calls, missing, other) in [(2, ALICE, CAROL), (2, CAROL, ALICE), (3, ALICE, ERIN), (3, ERIN, ALICE)] {
+        for (returns, hangs_up) in [(false, false), (false, true), (true, true)] {
+            let mut world = chain(calls);
             world.agents[missing].script.unresponsive = true;
             world.fail_over(SECOND);
             let heard = world.now.wall.0 - 1_000;
             world.run_for(SECOND * 10);
             world.agents[missing].script.unresponsive = !returns;
+            let requests = world.agents[other].seen.requests.len();
             world.run_for(SECOND * 10);
+            assert_eq!(world.agents[other].seen.requests.len(), requests, "{}", world.trace());
             let expected = if returns { world.now.wall.0 } else { heard };
             if hangs_up {
                 world.act(other, testkit::Agent::hang_up);
             }
             world.run_for(SECOND * 150);
             let ends: Vec<u64> = world.node.rows.iter().filter(|row| row.is_final).map(|row| row.ended.0).collect();
-            let is_right = ends.len() == 2 && ends.iter().all(|end| end.abs_diff(expected) < 100);
-            assert!(is_right, "{ends:?}, not {expected}: {missing} {returns} {hangs_up}");
+            let is_right = ends.len() == calls && ends.iter().all(|end| end.abs_diff(expected) < 100);
+            assert!(is_right, "{ends:?}, not {expected}: {calls} {missing} {returns} {hangs_up}");
+            assert!(hangs_up || world.node.rows.iter().all(|row| &*row.reason == "ended_while_down"));
         }
     }
 }
