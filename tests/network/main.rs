@@ -5,6 +5,7 @@
 
 mod deployments;
 mod life_cycle;
+mod linked_calls;
 mod multihomed;
 mod outcome;
 mod readiness;

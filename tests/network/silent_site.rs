@@ -37,7 +37,7 @@ fn carrier_gets_a_bye_at_the_duration_limit() {
 
     network.heal();
     wait_formed(&mut servers);
-    let billed = billed(&servers);
+    let billed = billed(&servers, 1);
     assert!(matches!(billed[..], [one] if one <= talked + Duration::from_secs(1)), "{billed:?} for {talked:?}");
 }
 
@@ -116,7 +116,7 @@ fn call_that_ends_in_a_partition_is_billed_in_full_after_its_phone_fails_over() 
 
     network.heal();
     wait_formed(&mut servers);
-    let billed = billed(&servers);
+    let billed = billed(&servers, 1);
     assert!(matches!(billed[..], [one] if (least..=most).contains(&one)), "{billed:?} for {least:?} to {most:?}");
 }
 
@@ -150,7 +150,7 @@ fn the_wait_for_a_tls_trunk_is_not_billed_when_the_other_party_gives_up() {
     carrier.hang_up("call");
 
     wait_formed(&mut servers);
-    let billed = billed(&servers);
+    let billed = billed(&servers, 1);
     assert!(matches!(billed[..], [one] if one <= talked + Duration::from_secs(1)), "{billed:?} for {talked:?}");
 }
 
@@ -166,11 +166,11 @@ fn tls_call<'lab>(lab: &'lab Lab, network: &Network) -> (Vec<Server<'lab>>, [Pee
     (servers, [trunk, carrier])
 }
 
-/// The durations of the answered calls, once every CDR is final.
-fn billed(servers: &[Server<'_>]) -> Vec<Duration> {
+/// The durations of the answered calls, once there are that many and every CDR is final.
+pub(crate) fn billed(servers: &[Server<'_>], calls: usize) -> Vec<Duration> {
     let rows = || servers.iter().flat_map(Server::cdrs).filter(|row| row.last && row.is_answered());
     let open = ["tandem_calls_active", "tandem_cdr_undecided", "tandem_cdr_pending"];
     let is_idle = |server: &Server<'_>| open.iter().all(|metric| server.metric(metric) == 0.0);
-    wait_until("the CDR is written", WAIT, || rows().count() > 0 && servers.iter().all(is_idle));
+    wait_until("the CDR is written", WAIT, || rows().count() >= calls && servers.iter().all(is_idle));
     rows().map(|row| Duration::from_millis(row.duration_ms.unwrap_or(0))).collect()
 }

@@ -20,7 +20,7 @@ const SHORT_PARTITION: Duration = Duration::from_secs(3);
 /// Longer than the 90 s for which an unreachable phone is awaited.
 const LONG_PARTITION: Duration = Duration::from_secs(100);
 /// The nodes' SIP ports, as an nft set.
-const SIP_PORTS: &str = "{ 5060, 5061, 8080 }";
+pub(crate) const SIP_PORTS: &str = "{ 5060, 5061, 8080 }";
 /// How long calls have audio before the failure.
 const TALK: Duration = Duration::from_secs(2);
 /// How long a restarted node stays down.

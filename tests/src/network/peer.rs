@@ -138,7 +138,26 @@ impl Peer {
 
     /// Calls a number through the server at which it is registered; a trunk uses `server`. The callee rings for `ring`.
     pub fn dial(&self, label: &str, number: &str, server: Ipv4Addr, ring: Duration) {
-        self.host.enter(|| self.agent.with(|endpoint, calls| calls.dial(endpoint, label, number, server, ring)));
+        self.invite(label, number, server, &format!("X-Ring-Ms: {}", ring.as_millis()));
+    }
+
+    /// Joins the call of another `party` (RFC 3911). Mixed audio is not recorded.
+    pub fn join(&self, label: &str, party: &Self, server: Ipv4Addr) {
+        let (_, dialog) = party.agent.with(|endpoint, calls| calls.dialogs(endpoint, label)).remove(0);
+        self.invite(label, "join", server, &format!("Join: {dialog}"));
+    }
+
+    fn invite(&self, label: &str, number: &str, server: Ipv4Addr, header: &str) {
+        self.host.enter(|| self.agent.with(|endpoint, calls| calls.dial(endpoint, label, number, server, header)));
+    }
+
+    /// Connects the other parties of its two legs with this label, in an attended transfer (RFC 5589 §7).
+    pub fn transfer(&self, label: &str) {
+        self.agent.with(|endpoint, calls| {
+            let [(first, _), (_, second)] = &calls.dialogs(endpoint, label)[..] else { panic!("two legs are needed") };
+            let replaces = second.replace('@', "%40").replace(';', "%3B").replace('=', "%3D");
+            endpoint.request(*first, "REFER", &format!("Refer-To: <sip:target@{DOMAIN}?Replaces={replaces}>\r\n"), "");
+        });
     }
 
     /// Sends BYE on every established leg of a call.

@@ -6,6 +6,7 @@
 
 mod census;
 mod claim;
+mod conversations;
 pub(crate) mod crashed;
 mod drain;
 mod invites;
@@ -228,6 +229,7 @@ impl Takeover {
         for call in calls.iter().copied() {
             if self.postponed.has(call) {
                 known.postponed.push(call);
+                known.linked.extend(self.postponed.linked(call));
                 known.undecided.push(call);
             } else if self.claims.has(call) || has(call) || records.has_taken(call) {
                 known.taken.push(call);

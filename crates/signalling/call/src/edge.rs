@@ -6,13 +6,16 @@
 
 use crate::call::Call;
 use crate::context::Locals;
+use crate::core::leg::Leg;
 use crate::core::trunk_rules;
 use crate::effect::{MediaSide, SIDES};
+use crate::id::CallId;
 use crate::identity::source::Source;
 use crate::state::State;
 use bytes::Bytes;
 use primitives::clock::Instant;
 use routing::Target;
+use schema::Trunk;
 use sip::{Flow, Method, Transport};
 
 /// How a call depends on the sockets of another node.
@@ -39,20 +42,36 @@ pub struct TiedParty {
 }
 
 impl Call {
-    /// The parties that this node should reach before it takes over a restored, answered call. A call that is linked to
-    /// others has none, because their takeovers need its responses.
+    /// The other calls of this call's conversation, through attended transfers or a bridge. Listeners are left out.
+    #[must_use]
+    pub fn links(&self) -> Vec<CallId> {
+        let legs = SIDES.into_iter().filter(|side| self.core.is_linked(*side)).filter_map(|side| self.core.leg(side));
+        let transferred =
+            legs.filter(|leg| !leg.gone).filter_map(|leg| CallId::in_tag(leg.dialog.remote_tag().as_bytes()));
+        transferred.chain(self.core.media.company()).collect()
+    }
+
+    /// The number of legs of an answered call that lead to a peer or a service, rather than to its [`Self::links`].
+    #[must_use]
+    pub fn party_count(&self) -> u32 {
+        let row = |side| self.state.answered()?.callee_of(side);
+        let is_link = |side| self.core.is_linked(side) || row(side).is_some_and(|row| *row.trunk == *Trunk::BRIDGE);
+        SIDES.into_iter().map(|side| u32::from(!is_link(side))).sum()
+    }
+
+    fn remote_leg(&self, side: MediaSide) -> Option<&Leg> {
+        self.core.leg(side).filter(|leg| !leg.gone && !leg.flow.is_between_calls())
+    }
+
+    /// The parties that this node should reach before it takes over a restored, answered call.
     #[must_use]
     pub fn tied_parties(&self, locals: &Locals) -> Vec<TiedParty> {
         let core = &self.core;
-        let mut legs = core.paths.iter().flat_map(|path| &path.legs);
-        let is_linked =
-            legs.any(|leg| leg.flow.is_between_calls() && !leg.is_local()) || !core.media.members().is_empty();
-        if is_linked || !self.is_answered() {
+        if !self.is_answered() {
             return Vec::new();
         }
         let tied = |side| {
-            let (leg, is_certified) =
-                (core.leg(side).filter(|leg| !leg.gone && !leg.is_local())?, core.is_certified(side));
+            let (leg, is_certified) = (self.remote_leg(side)?, core.is_certified(side));
             let locals = locals.for_trunk(core.trunk_at(side).map(|trunk| &**trunk));
             // Behind NAT, the connection may be another device's, whose response says nothing about the party.
             let inbound = core.inbound_flow(side, &locals).filter(|_| !leg.pinned);
@@ -73,7 +92,7 @@ impl Call {
     #[must_use]
     pub fn party_flows(&self, locals: &Locals) -> Vec<(MediaSide, Flow, Flow)> {
         let flows = |side| {
-            let leg = self.core.leg(side).filter(|leg| !leg.gone && !leg.is_local())?;
+            let leg = self.remote_leg(side)?;
             let mut moved = leg.clone();
             moved.take_over(&locals.for_trunk(self.core.trunk_at(side).map(|trunk| &**trunk)), 0, false);
             Some((side, leg.flow, moved.flow))

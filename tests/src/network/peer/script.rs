@@ -33,18 +33,20 @@ impl Calls {
         self.legs.values().map(|leg| &leg.call).filter(move |call| call.label == label)
     }
 
-    pub(super) fn dial(
-        &mut self,
-        endpoint: &mut Endpoint,
-        label: &str,
-        number: &str,
-        server: Ipv4Addr,
-        ring: Duration,
-    ) {
+    /// The legs with this label, each as a Replaces or Join header to the switch names it.
+    pub(super) fn dialogs(&self, endpoint: &Endpoint, label: &str) -> Vec<(DialogId, String)> {
+        let named = |(&id, leg): (&DialogId, &Leg)| {
+            let remote = endpoint[id].remote_tag.as_ref().filter(|_| leg.call.label == label)?;
+            Some((id, format!("{};to-tag={remote};from-tag={}", leg.call.call_id, id.tag())))
+        };
+        self.legs.iter().filter_map(named).collect()
+    }
+
+    pub(super) fn dial(&mut self, endpoint: &mut Endpoint, label: &str, number: &str, server: Ipv4Addr, header: &str) {
         let flow = endpoint.outbound.unwrap_or(Flow::udp((server, PORT).into()));
         let id = endpoint.open(&format!("sip:{}@{DOMAIN}", self.name), &format!("sip:{number}@{}", flow.remote), flow);
         let sdp = self.add(endpoint, id, label, None).media.sdp();
-        endpoint.request(id, "INVITE", &format!("X-Label: {label}\r\nX-Ring-Ms: {}\r\n", ring.as_millis()), &sdp);
+        endpoint.request(id, "INVITE", &format!("X-Label: {label}\r\n{header}\r\n"), &sdp);
     }
 
     pub(super) fn hang_up(&mut self, endpoint: &mut Endpoint, label: &str) {

@@ -248,6 +248,19 @@ pub(crate) struct Known {
     /// If the query lists no call: the parties that the node has searched for.
     #[serde(skip)]
     pub(crate) censuses: Vec<Census>,
+    /// The postponed calls that are linked to others.
+    #[serde(skip)]
+    pub(crate) linked: Vec<LinkedCall>,
+}
+
+/// A postponed call that shares its conversation with others.
+#[derive(Debug, PartialEq)]
+pub(crate) struct LinkedCall {
+    pub(crate) call: CallId,
+    pub(crate) links: Vec<CallId>,
+    /// The number of its parties that the node reaches, and that it still searches for.
+    pub(crate) reachable: u32,
+    pub(crate) missing: u32,
 }
 
 /// A sample of the parties of a fenced node's postponed calls, as hashes.

@@ -9,6 +9,7 @@ use super::records::others;
 use crate::calls::Calls;
 use crate::cluster::Wire as _;
 use crate::replication::wire::{Census, Known, Message, NodeIncarnation};
+use ::call::CallId;
 use mesh::Kind;
 use placement::Liveness;
 use sip::Flow;
@@ -25,15 +26,20 @@ pub(super) fn hash(Flow { transport, local, remote, connection, edge }: Flow) ->
     SipHasher13::new().hash(format!("{} {local} {remote} {connection} {edge}", transport.via_token()).as_bytes())
 }
 
-/// Whether the parties of a fenced node show that it is down. Nodes that do not reply are left out.
-pub(super) async fn is_deserted(here: &Arc<Calls>, former: NodeIncarnation) -> bool {
+/// Asks all other nodes that are in service about `calls` at once. Those that do not reply are left out.
+pub(super) async fn ask_all(here: &Arc<Calls>, calls: &[CallId]) -> Vec<Known> {
     let (replicated, mut queries) = (here.cluster.replicated(), JoinSet::new());
-    for member in others(here, &replicated).filter(|member| member.liveness != Liveness::Fenced) {
-        let query = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: Vec::new() };
+    for member in others(here, &replicated).filter(|it| it.liveness != Liveness::Fenced && here.cluster.is_up(it.id)) {
+        let query = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: calls.to_vec() };
         let (here, node) = (Arc::clone(here), member.id);
         queries.spawn(async move { Known::decode(&here.cluster.ask(node, Kind::Checkpoint, query, TIMEOUT).await?) });
     }
-    let remote = queries.join_all().await.into_iter().flatten().flat_map(|known| known.censuses);
+    queries.join_all().await.into_iter().flatten().collect()
+}
+
+/// Whether the parties of a fenced node show that it is down.
+pub(super) async fn is_deserted(here: &Arc<Calls>, former: NodeIncarnation) -> bool {
+    let remote = ask_all(here, &[]).await.into_iter().flat_map(|known| known.censuses);
     shows_failure(remote.chain(here.takeover.postponed.censuses()).filter(|census| census.former == former))
 }
 

@@ -4,7 +4,8 @@
 //! call is only a checkpoint that holds channels and ports: it sends nothing in its dialogs and has no CDR row here. So if
 //! its node returns with the call, dropping the checkpoint lets that node resume it and bill its true duration.
 //!
-//! The call may end there meanwhile. So parties that are found are first asked whether they still have it.
+//! The call may end there meanwhile. So parties that are found are first asked whether they still have it. A call
+//! that is linked to others also waits for their parties ([`super::conversations`]).
 //!
 //! No timeout can tell a partition from a dead site, so none shortens the call. Past its duration limit it is over
 //! in either case, and its parties get a BYE. Its CDR still waits, because only its node knows how long it lasted.
@@ -12,6 +13,7 @@
 use super::TIMEOUT;
 use super::census::{self, SAMPLE};
 use super::claim::{Restored, count_channels};
+use super::conversations::{Conversations, ENOUGH, Verdict};
 use super::probes::{self, Found};
 use super::reclaim::{self, StoredTeardown};
 use super::records::others;
@@ -20,7 +22,7 @@ use crate::calls::message::CallMessage;
 use crate::calls::slot::CallSlot;
 use crate::cluster::Wire as _;
 use crate::replication::store::Entry;
-use crate::replication::wire::{Census, Known, Message, NodeIncarnation, POSTPONES};
+use crate::replication::wire::{Census, Known, LinkedCall, Message, NodeIncarnation, POSTPONES};
 use ::call::record::ENDED_ELSEWHERE;
 use ::call::{Call, CallId, Input, TiedParty};
 use bytes::Bytes;
@@ -47,12 +49,18 @@ const LOOK: Duration = Duration::from_millis(100);
 const PROBE: Duration = Duration::from_secs(1);
 /// The interval between the first probes for two parties or calls.
 const STAGGER: Duration = Duration::from_micros(250);
+/// How often the other nodes are asked about linked calls. It adds to the silence of those that could move at once.
+const LINK_POLL: Duration = Duration::from_millis(50);
+/// How long a call waits for a linked one that no node reports.
+const LINK_TIMEOUT: Duration = Duration::from_secs(3);
+/// For this long, a linked call moves without asking its parties first, like one that was never postponed.
+const FRESH: Duration = Duration::from_secs(1);
 /// The most calls listed in one query.
 const PAGE: usize = 1_024;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// A party is missing.
+    /// A party is missing, possibly that of a linked call.
     Searching,
     /// The parties are being asked whether they still have the call.
     Asking,
@@ -70,12 +78,31 @@ struct Waiting {
     slot: Arc<CallSlot>,
     since: Instant,
     renewed: Instant,
-    /// The number of its parties that have not been found.
-    missing: usize,
+    /// The other calls of its conversation, and when all of them were last reported.
+    links: Vec<CallId>,
+    links_seen: Instant,
+    /// The number of its own parties.
+    parties: u32,
+    /// The number of those that have not been found.
+    missing: u32,
     /// The former and the new flow of those that have.
     found: Vec<(Flow, Flow)>,
+    /// A party is a SIP peer, rather than a service such as voicemail.
+    has_peer: bool,
     /// When its parties get a BYE; `None` if they need none any more.
     limit: Option<Instant>,
+}
+
+impl Waiting {
+    fn linked(&self, call: CallId) -> Option<LinkedCall> {
+        let reachable = if self.stage == Stage::Ended { 0 } else { self.parties.saturating_sub(self.missing) };
+        (!self.links.is_empty()).then(|| LinkedCall {
+            call,
+            links: self.links.clone(),
+            reachable,
+            missing: self.missing,
+        })
+    }
 }
 
 #[derive(Default)]
@@ -105,6 +132,11 @@ impl Postponed {
         self.0.lock().calls.values().map(|call| call.slot.holds(trunk)).sum()
     }
 
+    /// A call's part in its conversation, if it is postponed and linked to others.
+    pub(super) fn linked(&self, id: CallId) -> Option<LinkedCall> {
+        self.0.lock().calls.get(&id)?.linked(id)
+    }
+
     /// What this node knows about the parties of each fenced node.
     pub(super) fn censuses(&self) -> Vec<Census> {
         let State { searches, failed_over, .. } = &*self.0.lock();
@@ -118,30 +150,48 @@ impl Postponed {
 
     /// Postpones a call of the node `former` if this node may be unable to reach a party. Returns whether it did.
     pub(super) fn insert(&self, here: &Arc<Calls>, former: NodeIncarnation, call: &Call, entry: &Entry) -> bool {
-        let (id, now, parties) = (call.id(), supervise::now().mono, missing_parties(here, former, call));
+        let (id, now, may_wait) = (call.id(), supervise::now().mono, may_postpone(here, former, call));
+        let (tied, links, parties) = (missing_parties(here, former, call), call.links(), call.party_count());
         let mut state = self.0.lock();
         if state.calls.contains_key(&id) {
             return true;
         }
-        if parties.is_empty() {
+        if !may_wait || tied.is_empty() && (links.is_empty() || parties >= ENOUGH) {
             return false;
         }
         if state.calls.len() >= MAX_CALLS {
             metrics::counter!("tandem_queue_full_total", "queue" => "checkpoints_kept").increment(1);
             return false;
         }
-        let (slot, missing) = (Arc::new(CallSlot::new(None)), parties.len());
+        let (slot, missing) = (Arc::new(CallSlot::new(None)), tied.len() as u32);
         count_channels(here, &slot, call);
         here.effects.media.extend_reservation(id, ABSENCE);
         here.replication.renew(here, id, &slot, entry, entry.alive);
         let (entry, limit) = (entry.clone(), call.duration_limit().map(|limit| limit + GRACE));
         let (stage, found) = (Stage::Searching, Vec::new());
-        state.calls.insert(id, Waiting { stage, former, entry, slot, since: now, renewed: now, missing, found, limit });
+        let has_peer = !call.party_flows(&here.contexts.locals).is_empty();
+        let [since, renewed, links_seen] = [now; 3];
+        let waiting = Waiting {
+            stage,
+            former,
+            entry,
+            slot,
+            since,
+            renewed,
+            links,
+            links_seen,
+            parties,
+            missing,
+            found,
+            has_peer,
+            limit,
+        };
+        state.calls.insert(id, waiting);
         let search = state.searches.entry(former).or_insert_with(|| {
             supervise::spawn(watch(Arc::clone(here), former));
             BTreeMap::new()
         });
-        for party in parties {
+        for party in tied {
             let delay = STAGGER * u32::try_from(search.len()).unwrap_or(u32::MAX);
             let calls = search.entry(census::hash(party.flow)).or_default();
             if calls.is_empty() {
@@ -258,15 +308,16 @@ fn restore(here: &Calls, entry: &Entry, now: Now) -> Box<Call> {
     Box::new(restored.expect("the checkpoint was readable when the call was postponed"))
 }
 
-/// The parties for which the takeover of a call must wait.
-fn missing_parties(here: &Calls, former: NodeIncarnation, call: &Call) -> Vec<TiedParty> {
+fn may_postpone(here: &Calls, former: NodeIncarnation, call: &Call) -> bool {
     let (cluster, replicated) = (&here.cluster, here.cluster.replicated());
-    let may_relay = former.node != cluster.me() && !cluster.reach.is_unreachable(former.node);
+    let may_relay = call.is_answered() && former.node != cluster.me() && !cluster.reach.is_unreachable(former.node);
     // An older node would not see that the call is postponed here, and pass on another replica of it.
-    if !may_relay || !former.is_over(&replicated) || others(here, &replicated).any(|it| it.protocol < POSTPONES) {
-        return Vec::new();
-    }
-    let mut parties = call.tied_parties(&here.contexts.locals);
+    may_relay && former.is_over(&replicated) && others(here, &replicated).all(|it| it.protocol >= POSTPONES)
+}
+
+/// The parties of a call that this node cannot reach yet.
+fn missing_parties(here: &Calls, former: NodeIncarnation, call: &Call) -> Vec<TiedParty> {
+    let (cluster, mut parties) = (&here.cluster, call.tied_parties(&here.contexts.locals));
     parties.retain(|party| [0, former.node].contains(&party.flow.edge) || cluster.usable_flow(party.flow).is_none());
     parties
 }
@@ -289,7 +340,7 @@ async fn find(here: Arc<Calls>, former: NodeIncarnation, party: TiedParty, delay
         let Some(call) = state.calls.get_mut(&id) else { continue };
         call.missing = call.missing.saturating_sub(1);
         call.found.push((party.flow, flow));
-        if call.missing == 0 && call.stage == Stage::Searching {
+        if call.missing == 0 && call.links.is_empty() && call.stage == Stage::Searching {
             call.stage = Stage::Asking;
             supervise::spawn(take_over_unless_ended(Arc::clone(&here), id, STAGGER * index));
         }
@@ -331,9 +382,16 @@ struct Evidence {
 /// Follows a fenced node for as long as any of its calls is postponed.
 async fn watch(here: Arc<Calls>, former: NodeIncarnation) {
     let mut evidence = Evidence::default();
-    while here.takeover.postponed.maintain(&here, former) {
-        supervise::catch_panic("takeover", look(&here, former, &mut evidence)).await;
-        tokio::time::sleep(LOOK).await;
+    let watch_node = async {
+        while here.takeover.postponed.maintain(&here, former) {
+            supervise::catch_panic("takeover", look(&here, former, &mut evidence)).await;
+            tokio::time::sleep(LOOK).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = watch_node => {}
+        () = watch_links(&here, former) => {}
     }
     tokio::time::sleep(ABSENCE).await;
     here.takeover.postponed.0.lock().failed_over.remove(&former);
@@ -358,6 +416,48 @@ async fn look(here: &Arc<Calls>, former: NodeIncarnation, evidence: &mut Evidenc
         };
         let down_since = evidence.down_since.or(Some(now)).filter(|_| seems_down);
         *evidence = Evidence { probed: Some(now), down_since };
+    }
+}
+
+/// Never returns. It is separate from [`look`], which waits for probes.
+async fn watch_links(here: &Arc<Calls>, former: NodeIncarnation) {
+    let mut conversations = Conversations::default();
+    loop {
+        supervise::catch_panic("takeover", follow_links(here, former, &mut conversations)).await;
+        tokio::time::sleep(LINK_POLL).await;
+    }
+}
+
+/// Moves the linked calls whose conversations no longer wait.
+async fn follow_links(here: &Arc<Calls>, former: NodeIncarnation, conversations: &mut Conversations) {
+    let (postponed, now) = (&here.takeover.postponed, supervise::now().mono);
+    let waits =
+        |call: &Waiting| call.stage == Stage::Searching && !call.links.is_empty() && now.since(call.since) < ABSENCE;
+    let own = Vec::from_iter(postponed.select(former, waits).into_iter().filter_map(|id| postponed.linked(id)));
+    if own.is_empty() {
+        return;
+    }
+    conversations.refresh(here, &own).await;
+    // A node that has returned resumes its calls one by one, which would look like a takeover.
+    if here.cluster.replicated().member(former.node).is_none_or(|member| member.liveness != Liveness::Fenced) {
+        return;
+    }
+    for (index, linked) in (0_u32..).zip(&own) {
+        let (verdict, mut state) = (conversations.verdict(linked), postponed.0.lock());
+        let Some(call) = state.calls.get_mut(&linked.call).filter(|call| waits(call)) else { continue };
+        match verdict {
+            Verdict::Wait => call.links_seen = now,
+            Verdict::Unknown if now.since(call.links_seen) < LINK_TIMEOUT => {}
+            // A service cannot be asked, so its call follows that of the peer.
+            Verdict::Lead if now.since(call.since) >= FRESH && !call.has_peer => call.links_seen = now,
+            Verdict::Lead if now.since(call.since) >= FRESH => {
+                call.stage = Stage::Asking;
+                supervise::spawn(take_over_unless_ended(Arc::clone(here), linked.call, STAGGER * index));
+            }
+            Verdict::Lead | Verdict::Follow | Verdict::Unknown => {
+                state.take_over(here, linked.call, None, 0);
+            }
+        }
     }
 }
 

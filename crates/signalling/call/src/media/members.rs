@@ -46,9 +46,13 @@ impl Media {
         self.services.get_or_insert_default().bridge.is_outdated = true;
     }
 
-    /// Whether another call of the bridge does more than listen.
+    /// The other calls of the bridge that do more than listen.
+    pub(crate) fn company(&self) -> impl Iterator<Item = CallId> {
+        self.members().iter().filter(|member| !member.is_listener).map(|member| member.calls[1])
+    }
+
     pub(crate) fn has_company(&self) -> bool {
-        self.members().iter().any(|member| !member.is_listener)
+        self.company().next().is_some()
     }
 
     /// This media with any SRTP terminated here; `None` if the engine still could not decode the audio.

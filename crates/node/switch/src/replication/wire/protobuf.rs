@@ -1,6 +1,8 @@
 //! The messages of replication and takeover as those of `takeover.proto`.
 
-use super::{Census, Holding, Kept, Known, Located, Message, NodeIncarnation, Piece, TakenInvites, Timed, UpdateKind};
+use super::{
+    Census, Holding, Kept, Known, LinkedCall, Located, Message, NodeIncarnation, Piece, TakenInvites, Timed, UpdateKind,
+};
 use crate::cluster::Wire;
 use proto::call_update::Content as Update;
 use proto::takeover_message::Content;
@@ -11,6 +13,7 @@ use proto::{
 
 proto::convert!(Known, KnownCalls);
 proto::convert!(Census, PartyCensus);
+proto::convert!(LinkedCall, LinkedCall);
 proto::convert!(TakenInvites, TakenInvites);
 proto::convert!(NodeIncarnation, NodeIncarnation);
 

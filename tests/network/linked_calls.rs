@@ -1,0 +1,136 @@
+//! Calls that an attended transfer or a Join has linked, with a party behind NAT, when their site is cut off.
+
+use std::time::{Duration, Instant};
+
+use tests::network::{CallState, Network, Peer, Server, wait_formed};
+use tests::process::wait_until;
+use tests::{Lab, Tool};
+
+use crate::deployments::{survives, talk};
+use crate::silent_site::billed;
+use crate::sites::{self, AMS, DESK, FRA, KINDS, Kind, LON, OFFICE, OFFICE_GATEWAY, PARTNERS};
+use crate::trial::SIP_PORTS;
+
+const WAIT: Duration = Duration::from_secs(30);
+const CALL: &str = "call";
+
+struct Office<'lab> {
+    servers: Vec<Server<'lab>>,
+    carrier: Peer,
+    receptionist: Peer,
+    colleague: Peer,
+}
+
+impl<'lab> Office<'lab> {
+    /// The carrier talks to the receptionist at [`LON`].
+    fn called(lab: &'lab Lab, network: &Network, colleague: &Kind) -> Self {
+        let mut servers = sites::install(lab, network, &[("fra", FRA), ("lon", LON), ("ams", AMS)]);
+        let (carrier, desk) = (sites::carrier(lab, network), network.office(OFFICE, OFFICE_GATEWAY).host(DESK));
+        let [receptionist, colleague] = [&KINDS[3], colleague].map(|kind| kind.start(lab, &desk, &[LON, FRA]));
+        wait_formed(&mut servers);
+        servers[0].apply(&sites::tables(), &servers);
+        receptionist.register();
+        colleague.register();
+        talk(CALL, [&carrier, &receptionist], &KINDS[3].number(), LON);
+        Self { servers, carrier, receptionist, colleague }
+    }
+
+    /// The receptionist has then transferred the carrier to the colleague.
+    fn transferred(lab: &'lab Lab, network: &Network, kind: &Kind) -> Self {
+        let office = Self::called(lab, network, kind);
+        talk(CALL, [&office.receptionist, &office.colleague], &kind.number(), LON);
+        office.receptionist.transfer(CALL);
+        let is_free = || office.receptionist.legs(CALL).iter().all(|leg| leg.state == CallState::ByeReceived);
+        wait_until("the receptionist has left both calls", WAIT, is_free);
+        office.keeps_talking(1);
+        office
+    }
+
+    /// Waits until the carrier and the colleague have heard each other for further `seconds`.
+    #[track_caller]
+    fn keeps_talking(&self, seconds: usize) {
+        let since = Instant::now();
+        let heard = |peer: &Peer| peer.legs(CALL)[0].audio.iter().filter(|at| **at > since).count();
+        wait_until("audio continues", WAIT, || heard(&self.carrier).min(heard(&self.colleague)) >= 10 * seconds);
+    }
+
+    /// The sum of a metric at the other sites.
+    fn majority(&self, metric: &str) -> f64 {
+        self.servers[0].metric(metric) + self.servers[2].metric(metric)
+    }
+
+    #[track_caller]
+    fn partition(&self, network: &Network) {
+        network.cut(&[LON], &[FRA, AMS]);
+        wait_until("both takeovers are postponed", WAIT, || self.majority("tandem_takeover_waiting") == 2.0);
+    }
+}
+
+#[test]
+fn transferred_call_keeps_its_audio_in_a_partition_and_is_billed_in_full() {
+    if !tests::has(Tool::Namespaces) {
+        return;
+    }
+    let (lab, network) = (Lab::shared(), Network::default());
+    let mut office = Office::transferred(&lab, &network, &KINDS[2]);
+    let transferred = Instant::now();
+    office.partition(&network);
+    office.keeps_talking(5);
+    let least = transferred.elapsed();
+    office.colleague.hang_up(CALL);
+    wait_until("the carrier gets a BYE", WAIT, || office.carrier.legs(CALL)[0].state == CallState::ByeReceived);
+    let most = office.receptionist.legs(CALL)[0].answered.expect("answered").elapsed();
+
+    network.heal();
+    wait_formed(&mut office.servers);
+    let billed = billed(&office.servers, 2);
+    assert!(
+        billed.len() == 2 && billed.iter().all(|it| (least..=most).contains(it)),
+        "{billed:?}, {least:?}, {most:?}"
+    );
+}
+
+#[test]
+fn transferred_call_moves_once_its_phone_fails_over() {
+    if !tests::has(Tool::Namespaces) {
+        return;
+    }
+    let (lab, network) = (Lab::shared(), Network::default());
+    let mut office = Office::transferred(&lab, &network, &KINDS[1]);
+    office.partition(&network);
+    network.cut(&[LON], &PARTNERS);
+    office.servers[1].kill();
+    survives(CALL, [&office.carrier, &office.colleague], Instant::now());
+}
+
+#[test]
+fn three_way_call_stays_at_its_site_through_a_partition() {
+    if !tests::has(Tool::Namespaces) {
+        return;
+    }
+    let (lab, network) = (Lab::shared(), Network::default());
+    let mut office = Office::called(&lab, &network, &KINDS[2]);
+    office.colleague.join(CALL, &office.receptionist, LON);
+    wait_until("the colleague has joined", WAIT, || office.colleague.legs(CALL)[0].state == CallState::Up);
+    office.partition(&network);
+
+    network.heal();
+    wait_formed(&mut office.servers);
+    wait_until("the calls are left to their site", WAIT, || office.majority("tandem_takeover_waiting") == 0.0);
+    assert_eq!(office.majority("tandem_calls_active"), 0.0);
+    office.colleague.hang_up(CALL);
+    survives(CALL, [&office.carrier, &office.receptionist], Instant::now());
+}
+
+#[test]
+fn transferred_call_keeps_its_audio_when_its_site_loses_only_sip() {
+    if !tests::has(Tool::Namespaces) {
+        return;
+    }
+    let (lab, network) = (Lab::shared(), Network::default());
+    let office = Office::transferred(&lab, &network, &KINDS[2]);
+    network.cut_ports(LON, SIP_PORTS, &PARTNERS);
+    wait_until("the carrier's call moves", 2 * WAIT, || office.majority("tandem_calls_active") > 0.0);
+    office.keeps_talking(8);
+    assert_eq!(office.majority("tandem_calls_active"), 1.0, "the phone's call stays");
+}
