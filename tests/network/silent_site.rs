@@ -97,6 +97,8 @@ fn call_that_ends_in_a_partition_is_billed_in_full_after_its_phone_fails_over() 
     let phone = KINDS[1].start(&lab, &network.office(OFFICE, OFFICE_GATEWAY).host(DESK), &[LON, FRA]);
     wait_formed(&mut servers);
     servers[0].apply(&sites::tables(), &servers);
+    // The takeover must wait even if the phone's messages do not show its NAT.
+    phone.advertise(OFFICE);
     phone.register();
     let dialled = Instant::now();
     talk("call", [&phone, &carrier], OUTSIDE, LON);

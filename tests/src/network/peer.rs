@@ -131,6 +131,11 @@ impl Peer {
         self.agent.with(|endpoint, _| endpoint.outbound = Some(endpoint.sockets.add(connection)));
     }
 
+    /// Puts the public address of its NAT in Via and Contact, as PJSIP does.
+    pub fn advertise(&self, public: Ipv4Addr) {
+        self.agent.with(|endpoint, _| endpoint.advertised = Some((public, endpoint.sockets.address().port()).into()));
+    }
+
     /// Whether it believes that it is registered. A trunk always does.
     pub fn is_registered(&self) -> bool {
         self.agent.with(|_, calls| calls.registration.as_ref().is_none_or(Registration::is_registered))

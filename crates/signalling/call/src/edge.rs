@@ -63,6 +63,11 @@ impl Call {
         self.core.leg(side).filter(|leg| !leg.gone && !leg.flow.is_between_calls())
     }
 
+    /// A party that registers may hide its NAT: PJSIP, and any phone with STUN, puts its public address in Via and Contact.
+    fn may_be_behind_nat(&self, side: MediaSide) -> bool {
+        self.core.leg(side).is_some_and(|leg| leg.pinned) || self.core.registrant(0, side).is_some()
+    }
+
     /// The parties that this node should reach before it takes over a restored, answered call.
     #[must_use]
     pub fn tied_parties(&self, locals: &Locals) -> Vec<TiedParty> {
@@ -75,7 +80,7 @@ impl Call {
             let locals = locals.for_trunk(core.trunk_at(side).map(|trunk| &**trunk));
             // Behind NAT, the connection may be another device's, whose response says nothing about the party.
             let inbound = core.inbound_flow(side, &locals).filter(|_| !leg.pinned);
-            (leg.pinned || !leg.accepts_connections(is_certified)).then(|| TiedParty {
+            (self.may_be_behind_nat(side) || !leg.accepts_connections(is_certified)).then(|| TiedParty {
                 flow: leg.flow,
                 direct: leg.direct_flow(&locals, is_certified).or(inbound),
                 contact: leg.dialog.remote_target().into(),
@@ -122,7 +127,7 @@ impl Call {
             return;
         }
         for side in [MediaSide::A, MediaSide::B] {
-            let is_certified = self.core.is_certified(side);
+            let (is_certified, may_be_behind_nat) = (self.core.is_certified(side), self.may_be_behind_nat(side));
             let Some(leg) = self.core.paths.first_mut().map(|path| path.leg_mut(side)) else { return };
             if leg.flow.edge != 0 || leg.flow.is_between_calls() {
                 continue;
@@ -132,7 +137,7 @@ impl Call {
             let is_tied = leg.pinned || !leg.accepts_connections(is_certified);
             if is_running && is_tied {
                 leg.flow = through;
-            } else if is_running || (is_tied && through.transport == Transport::Udp) {
+            } else if is_running || (may_be_behind_nat && through.transport == Transport::Udp) {
                 // A party may silently filter by source address, and its NAT mapping survives a crash of the node.
                 leg.previous = Some(Box::new(through));
             }
