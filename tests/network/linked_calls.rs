@@ -8,7 +8,7 @@ use tests::{Lab, Tool};
 
 use crate::deployments::{survives, talk};
 use crate::silent_site::billed;
-use crate::sites::{self, AMS, DESK, FRA, KINDS, Kind, LON, OFFICE, OFFICE_GATEWAY, PARTNERS};
+use crate::sites::{self, AMS, DESK, FRA, KINDS, Kind, LON, OFFICE, OFFICE_GATEWAY, OUTSIDE, PARTNERS};
 use crate::trial::SIP_PORTS;
 
 const WAIT: Duration = Duration::from_secs(30);
@@ -22,28 +22,37 @@ struct Office<'lab> {
 }
 
 impl<'lab> Office<'lab> {
-    /// The carrier talks to the receptionist at [`LON`].
-    fn called(lab: &'lab Lab, network: &Network, colleague: &Kind) -> Self {
+    fn start(lab: &'lab Lab, network: &Network, colleague: &Kind, tables: &str) -> Self {
         let mut servers = sites::install(lab, network, &[("fra", FRA), ("lon", LON), ("ams", AMS)]);
         let (carrier, desk) = (sites::carrier(lab, network), network.office(OFFICE, OFFICE_GATEWAY).host(DESK));
         let [receptionist, colleague] = [&KINDS[3], colleague].map(|kind| kind.start(lab, &desk, &[LON, FRA]));
         wait_formed(&mut servers);
-        servers[0].apply(&sites::tables(), &servers);
+        servers[0].apply(tables, &servers);
         receptionist.register();
         colleague.register();
-        talk(CALL, [&carrier, &receptionist], &KINDS[3].number(), LON);
         Self { servers, carrier, receptionist, colleague }
+    }
+
+    /// The carrier talks to the receptionist at [`LON`].
+    fn called(lab: &'lab Lab, network: &Network, colleague: &Kind) -> Self {
+        let office = Self::start(lab, network, colleague, &sites::tables());
+        talk(CALL, [&office.carrier, &office.receptionist], &KINDS[3].number(), LON);
+        office
     }
 
     /// The receptionist has then transferred the carrier to the colleague.
     fn transferred(lab: &'lab Lab, network: &Network, kind: &Kind) -> Self {
         let office = Self::called(lab, network, kind);
         talk(CALL, [&office.receptionist, &office.colleague], &kind.number(), LON);
-        office.receptionist.transfer(CALL);
-        let is_free = || office.receptionist.legs(CALL).iter().all(|leg| leg.state == CallState::ByeReceived);
-        wait_until("the receptionist has left both calls", WAIT, is_free);
-        office.keeps_talking(1);
+        office.transfer();
         office
+    }
+
+    fn transfer(&self) {
+        self.receptionist.transfer(CALL);
+        let is_free = || self.receptionist.legs(CALL).iter().all(|leg| leg.state == CallState::ByeReceived);
+        wait_until("the receptionist has left both calls", WAIT, is_free);
+        self.keeps_talking(1);
     }
 
     /// Waits until the carrier and the colleague have heard each other for further `seconds`.
@@ -133,4 +142,27 @@ fn transferred_call_keeps_its_audio_when_its_site_loses_only_sip() {
     wait_until("the carrier's call moves", 2 * WAIT, || office.majority("tandem_calls_active") > 0.0);
     office.keeps_talking(8);
     assert_eq!(office.majority("tandem_calls_active"), 1.0, "the phone's call stays");
+}
+
+#[test]
+fn linked_call_stops_billing_when_the_other_runs_out_of_credit_in_a_partition() {
+    if !tests::has(Tool::Namespaces) {
+        return;
+    }
+    let (lab, network) = (Lab::shared(), Network::default());
+    let tables = sites::tables().replace("'allow'", "'refuse'").replace("balance = '1000'", "balance = '0.70'");
+    let mut office = Office::start(&lab, &network, &KINDS[2], &tables);
+    let dialled = Instant::now();
+    talk(CALL, [&office.colleague, &office.receptionist], &KINDS[3].number(), LON);
+    talk(CALL, [&office.receptionist, &office.carrier], OUTSIDE, LON);
+    office.transfer();
+    office.partition(&network);
+    let last_audio = || *office.carrier.legs(CALL)[0].audio.last().expect("it had audio");
+    wait_until("the credit ran out 3 s ago", 3 * WAIT, || last_audio().elapsed() > Duration::from_secs(3));
+    let most = last_audio() - dialled + Duration::from_secs(1);
+
+    network.heal();
+    wait_formed(&mut office.servers);
+    let billed = billed(&office.servers, 2);
+    assert!(billed.iter().all(|it| *it <= most), "{billed:?} for {most:?}");
 }

@@ -9,12 +9,12 @@ use crate::core::attempt::Route;
 use crate::core::caller::Caller;
 use crate::core::event::Event;
 use crate::core::leg::Leg;
-use crate::core::pending::TransferReinvite;
+use crate::core::pending::{Transfer, TransferReinvite};
 use crate::core::requester::Requester;
 use crate::effect::{Effect, MediaSide, Point, SIDES};
 use crate::id::CallId;
 use crate::inquiry::Reply;
-use crate::media::{ANY_PARTY, Member, dismissal};
+use crate::media::{ANY_PARTY, Member, OwnState, dismissal};
 use crate::records::answered::Connected;
 use crate::records::linked_calls;
 use crate::transfer::refer;
@@ -63,6 +63,16 @@ pub(crate) fn stand_in(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<Ro
     let caller = Caller { emergency: false, ..caller };
     let requester = Some(Arc::new(Requester { side, caller, payer: None, origin: None, referred_by: None }));
     Some(Route { requester, ..Route::new(plan.attempts, env.now.mono) })
+}
+
+/// Whether the call goes on without the party on `side`. Unless that is being replaced anyway, this asks for a
+/// [`stand_in`].
+pub(crate) fn continue_without(core: &mut Core, env: &Env<'_>, call: &mut Connected, side: MediaSide) -> bool {
+    if core.transfer.is_none() && !core.is_leaving(side) && stand_in(core, env, side).is_some() {
+        core.transfer = Some(Transfer::new(side, None, None));
+        call.early_end.get_or_insert_default().is_wait_free = true;
+    }
+    core.is_leaving(side)
 }
 
 /// Handles the report of another call. `call` is `None` unless this one is established on this node.
@@ -135,13 +145,13 @@ fn is_stable(core: &Core) -> bool {
 }
 
 /// Follows the other calls of the bridge, and ends a call whose party is left alone. `call` is as in [`on_report`].
-pub(crate) fn update(core: &mut Core, env: &Env<'_>, call: Option<&Connected>) -> Option<Event> {
+pub(crate) fn update(core: &mut Core, env: &Env<'_>, call: Option<&Connected>, is_moving: bool) -> Option<Event> {
     core.media.services.as_ref()?;
     if call.is_some() && !core.is_emergency() {
         core.media.adopt_notice();
     }
     let (is_stable, is_sos) = (call.is_some() && is_stable(core), core.has_own_emergency_service());
-    core.media.update_members(&mut core.out, env.now.mono, is_stable, is_sos);
+    core.media.update_members(&mut core.out, env.now.mono, OwnState { is_stable, is_sos, is_moving });
     let is_alone = !core.media.has_company() && call?.callees().any(|it| *it.trunk == *Trunk::BRIDGE);
     is_alone.then_some(Event::Hangup { reason: "bridge ended" })
 }

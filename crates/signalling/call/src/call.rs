@@ -5,7 +5,7 @@ use crate::core::Core;
 use crate::core::event::Event;
 use crate::core::pending::TransferReinvite;
 use crate::dialog::{digits, linked_pause};
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::{Effect, MediaSide, Point, SIDES};
 use crate::error::Error;
 use crate::id::CallId;
 use crate::input::{Gaps, Input};
@@ -206,6 +206,7 @@ impl Call {
             let ending = Ending::new(200, 16, EndedBy::Switch, NO_CREDIT);
             Clearing::note_end(core, env, call, None, &ending);
             core.resources.free_media(&mut core.out);
+            SIDES.into_iter().for_each(|side| linked_silence::report_cut_off(core, env, side));
         }
         core.has_run_dry
     }
@@ -370,7 +371,8 @@ impl Call {
             core.events.pop_front().or_else(|| self.moving.is_none().then(|| core.let_on(env))?).or_else(|| {
                 digits::send_next(core, env);
                 let call = self.state.connected();
-                bridge::update(core, env, call.filter(|_| is_ready)).or_else(|| steps::run(core, env, call, is_ready))
+                bridge::update(core, env, call.filter(|_| is_ready), self.moving.is_some())
+                    .or_else(|| steps::run(core, env, call, is_ready))
             });
         if event.is_none() && is_ready {
             core.check_ports(env);

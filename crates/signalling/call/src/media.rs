@@ -32,7 +32,7 @@ mod voicemail;
 pub(crate) use bridge::{MARGIN, MailboxSession, Member, PauseReport};
 pub(crate) use key_maker::KeyMaker;
 pub(crate) use keying::{LinkSecurity, Security, is_certified, is_keyed, is_shaken};
-pub(crate) use members::{ANY_PARTY, dismissal};
+pub(crate) use members::{ANY_PARTY, OwnState, dismissal};
 pub(crate) use port_needs::place;
 pub use recording::RecordingState;
 pub(crate) use recording::{NOT_RECORDED, Recording};

@@ -49,6 +49,9 @@ impl SendPermission {
     /// no party has `asked` for. A party's own request is safe to forward, because after a takeover it would have gone
     /// to the new node.
     pub(super) fn holds_back(self, effect: &Effect, asked: bool) -> bool {
-        self == Self::Restricted && !asked && matches!(effect, Effect::Send { outline, .. } if outline.is_within)
+        self == Self::Restricted
+            && !asked
+            && matches!(effect, Effect::Send { outline, .. } if outline.is_within)
+            && !effect.reports_cut_off()
     }
 }

@@ -19,6 +19,17 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// A member that is silent for this long is lost. It covers a takeover.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The state of a call, as far as it concerns its bridge.
+#[derive(Clone, Copy)]
+pub(crate) struct OwnState {
+    /// The relay may be reconfigured.
+    pub(crate) is_stable: bool,
+    /// A party is an emergency service.
+    pub(crate) is_sos: bool,
+    /// A party has not responded to a takeover yet.
+    pub(crate) is_moving: bool,
+}
+
 /// Reports to the call `to` that it is not, or no longer, a member.
 pub(crate) fn dismissal(to: CallId, (status, reason): (u16, &str), successors: Vec<String>) -> Effect {
     let (status, reason) = (status.into(), reason.into());
@@ -55,6 +66,12 @@ impl Media {
         self.company().next().is_some()
     }
 
+    /// Whether a call of the [`Self::company`] has just reported that its parties are there.
+    pub(crate) fn hears_company(&self, now: Instant) -> bool {
+        let is_heard = |(report, at): &(BridgeReport, Instant)| !report.is_moving && now < *at + 3 * REPORT_INTERVAL;
+        self.members().iter().any(|member| !member.is_listener && is_heard(&member.received))
+    }
+
     /// This media with any SRTP terminated here; `None` if the engine still could not decode the audio.
     pub(super) fn decrypted(mut self, maker: Option<KeyMaker>) -> Option<Self> {
         let (sent, received) = (self.sent(MediaSide::A)?, self.received(MediaSide::A)?);
@@ -87,8 +104,9 @@ impl Media {
         Some(())
     }
 
-    /// Applies the members' reports, and sends ours. The relay is reconfigured only while the call `is_stable`.
-    pub(crate) fn update_members(&mut self, out: &mut VecDeque<Effect>, now: Instant, is_stable: bool, is_sos: bool) {
+    /// Applies the members' reports, and sends ours.
+    pub(crate) fn update_members(&mut self, out: &mut VecDeque<Effect>, now: Instant, own: OwnState) {
+        let OwnState { is_stable, is_sos, is_moving } = own;
         let Some(bridge) = self.services.as_mut().map(|services| &mut services.bridge) else { return };
         for _ in bridge.members.extract_if(.., |it| it.received.0.status != 0 || now >= it.received.1 + TIMEOUT) {
             bridge.is_outdated = true;
@@ -105,7 +123,8 @@ impl Media {
                 is_sos || (0..).zip(&bridge.members).any(|(of, it)| of != at && it.received.0.is_emergency);
             let Member { calls, account, received, sent, .. } = &mut bridge.members[at];
             let (account, applied) = (account.clone(), received.0.paused.clone());
-            let report = BridgeReport { account, paused, applied, notice, is_emergency, ..BridgeReport::default() };
+            let report =
+                BridgeReport { account, paused, applied, notice, is_emergency, is_moving, ..BridgeReport::default() };
             if report != sent.0 || now >= sent.1 + REPORT_INTERVAL {
                 *sent = (report.clone(), now);
                 out.push_back(Effect::Bridge(Box::new((calls[1], report))));

@@ -205,7 +205,14 @@ impl Services {
     /// The reverse of [`Self::stored`], for a checkpoint of the call `id` that is `age` old.
     pub(crate) fn restored(stored: StoredServices, id: CallId, now: Instant, age: Duration) -> Self {
         let member = |StoredMember { call, is_with_b, is_listener, paused, is_emergency, account }| {
-            let report = proto::BridgeReport { is_listener, paused, is_emergency, account, ..Default::default() };
+            let report = proto::BridgeReport {
+                is_listener,
+                paused,
+                is_emergency,
+                account,
+                is_moving: true,
+                ..Default::default()
+            };
             Some(Member::new([id, CallId::parse(call.as_bytes())?], SIDES[usize::from(is_with_b)], report, now))
         };
         let bridge = Bridge {

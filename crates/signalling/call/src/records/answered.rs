@@ -33,15 +33,18 @@ pub(crate) struct Connected {
 pub(crate) struct EarlyEnd {
     /// The actual end time, if the call ended earlier than the switch detected, as with an RTP timeout.
     pub(crate) over_since: Option<Now>,
-    /// Set while a linked call waits for its party after a takeover.
+    /// Set while a linked call waits for its party after a takeover, or has run out of credit.
     pub(crate) linked_silence: Option<LinkedSilence>,
+    /// The party that has left was not transferring the call, so the time since is not charged in its place.
+    pub(crate) is_wait_free: bool,
 }
 
 /// A linked call's report of when the audio stopped.
 #[derive(Clone, Debug)]
 pub(crate) struct LinkedSilence {
     pub(crate) since: Now,
-    pub(crate) expires: Instant,
+    /// `None` if the audio has ended for good.
+    pub(crate) expires: Option<Instant>,
 }
 
 impl Connected {
@@ -130,10 +133,13 @@ impl Connected {
         Now { mono: at.mono.max(self.answered), wall: at.wall.max(self.callee.answered.unwrap_or_default()) }
     }
 
-    /// When the audio stopped, if a linked call is waiting for its party.
-    pub(crate) fn linked_silence(&self, env: &Env<'_>) -> Option<Now> {
-        let silence = self.early_end.as_ref()?.linked_silence.as_ref()?;
-        (env.now.mono < silence.expires).then(|| self.not_before_answer(silence.since))
+    fn linked_silence(&self, env: &Env<'_>) -> Option<&LinkedSilence> {
+        self.early_end.as_ref()?.linked_silence.as_ref().filter(|it| it.expires.is_none_or(|at| env.now.mono < at))
+    }
+
+    /// Whether a linked call is waiting for its party after a takeover.
+    pub(crate) fn misses_linked_party(&self, env: &Env<'_>) -> bool {
+        self.linked_silence(env).is_some_and(|it| it.expires.is_some())
     }
 
     /// The context for closing a side's CDR row, with its time set to when that leg ended. A transferor's BYE ends
@@ -141,7 +147,8 @@ impl Connected {
     pub(crate) fn end_of<'a>(&self, side: MediaSide, env: &Env<'a>) -> Env<'a> {
         let left = self.left.filter(|(left, _)| *left == side && !self.callee_of(side).is_some_and(is_inbound_sale));
         let over = self.early_end.as_ref().and_then(|end| end.over_since);
-        let over = over.into_iter().chain(self.linked_silence(env)).min_by_key(|at| at.mono);
+        let silent = self.linked_silence(env).map(|it| self.not_before_answer(it.since));
+        let over = over.into_iter().chain(silent).min_by_key(|at| at.mono);
         Env { now: left.map(|(_, at)| at).or(over).unwrap_or(env.now), ..*env }
     }
 }

@@ -65,7 +65,8 @@ impl Connected {
 
     /// Charges the time since a carrier's BYE ended its row in a transfer, because the other party has stayed.
     pub(crate) fn record_wait(&self, core: &mut Core, env: &Env<'_>) {
-        let Some((side, left)) = self.left else { return };
+        let is_free = self.early_end.as_ref().is_some_and(|it| it.is_wait_free);
+        let Some((side, left)) = self.left.filter(|_| !is_free) else { return };
         let env = self.end_of(side.other(), env);
         let Some(old) = self.callee_of(side).filter(|_| self.end_of(side, &env).now.mono < env.now.mono) else {
             return;

@@ -160,16 +160,13 @@ impl Connected {
 
     fn on_bye(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, request: &Incoming) -> State {
         let Incoming { server, side, ref message, .. } = *request;
-        if !core.is_leaving(side) && crate::bridge::stand_in(core, env, side).is_some() {
-            core.transfer.get_or_insert_with(|| crate::core::pending::Transfer::new(side, None, None));
-        }
-        if core.is_leaving(side) {
+        if crate::bridge::continue_without(core, env, &mut self, side) {
             core.refuse(env, server, 200);
             core.depart(env, side);
             self.left.get_or_insert((side, env.now));
             return State::Connected(self);
         }
-        let reason = if core.is_linked(side) && self.linked_silence(env).is_some() { ENDED_WHILE_DOWN } else { "bye" };
+        let reason = if core.is_linked(side) && self.misses_linked_party(env) { ENDED_WHILE_DOWN } else { "bye" };
         // `release` determines `ended_by` for each row.
         let ending = Ending::new(200, message.q850().unwrap_or(16), EndedBy::Switch, reason);
         // Record the end before the 200, so that charging stops even if this node fails.

@@ -2,12 +2,14 @@
 //!
 //! The report is an OPTIONS, which earlier releases ignore and no party can forge. The next re-INVITE withdraws it.
 //! It is repeated, so that it needs no checkpoint, and is passed along a chain of transfers.
+//!
+//! A call that runs out of credit also reports the end of its audio, because a node without a lease holds its BYE back.
 
 use crate::context::Env;
 use crate::core::event::Incoming;
 use crate::core::transactions::Purpose;
 use crate::core::{Core, Request};
-use crate::effect::MediaSide;
+use crate::effect::{Effect, MediaSide};
 use crate::records::answered::{Connected, LinkedSilence};
 use primitives::clock::Instant;
 use sip::Method;
@@ -15,6 +17,8 @@ use std::time::Duration;
 
 /// The start of a report's body. The milliseconds since the last audio follow.
 const HEADING: &str = "silent\n";
+/// The body of the report that the audio has ended for good.
+const CUT_OFF: &[u8] = b"cut off\n";
 /// How often a report is sent.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 /// How long a report counts. By then the party has returned, or its call has ended.
@@ -23,7 +27,28 @@ const VALIDITY: Duration = Duration::from_secs(100);
 /// Reports to the linked call on `side` that there has been no audio `since` then.
 pub(super) fn report(core: &mut Core, env: &Env<'_>, side: MediaSide, since: Instant) {
     let body = format!("{HEADING}{}\n", env.now.mono.since(since).as_millis());
-    let request = Request::new(env, "OPTIONS", Purpose::FireAndForget, body.as_bytes());
+    send(core, env, side, body.as_bytes());
+}
+
+/// Reports to `side`, if that is a linked call, that the audio has ended for good.
+pub(crate) fn report_cut_off(core: &mut Core, env: &Env<'_>, side: MediaSide) {
+    if core.is_linked(side) {
+        send(core, env, side, CUT_OFF);
+    }
+}
+
+impl Effect {
+    /// Whether this only stops the billed time of a linked call. No party notices that, and a call that has seen a
+    /// takeover of the sender rejects it for its CSeq, so it needs no lease.
+    #[must_use]
+    pub fn reports_cut_off(&self) -> bool {
+        matches!(self, Self::Send { bytes, to, outline, .. }
+            if to.is_between_calls() && outline.method == Method::Options && bytes.ends_with(CUT_OFF))
+    }
+}
+
+fn send(core: &mut Core, env: &Env<'_>, side: MediaSide, body: &[u8]) {
+    let request = Request::new(env, "OPTIONS", Purpose::FireAndForget, body);
     core.request(env, side, Request { content_type: "text/plain", ..request }, |_| {});
 }
 
@@ -40,12 +65,15 @@ pub(crate) fn on_request(
     let reported_ms = || str::from_utf8(&message.body()).ok()?.strip_prefix(HEADING)?.trim_end().parse().ok();
     if message.method() == Method::Invite {
         call.early_end.iter_mut().for_each(|end| end.linked_silence = None);
+    } else if message.method() == Method::Options && message.body() == CUT_OFF {
+        call.early_end.get_or_insert_default().linked_silence = Some(LinkedSilence { since: env.now, expires: None });
+        report_cut_off(core, env, side.other());
     } else if message.method() == Method::Options
         && let Some(ms) = reported_ms()
     {
         let since = super::ago(env.now, Duration::from_millis(ms));
         call.early_end.get_or_insert_default().linked_silence =
-            Some(LinkedSilence { since, expires: env.now.mono + VALIDITY });
+            Some(LinkedSilence { since, expires: Some(env.now.mono + VALIDITY) });
         // A report must not overtake a request (RFC 3261 §12.2.2).
         let is_busy = core.tx.clients.iter().any(|it| it.side == side.other() && it.is_needed() && it.is_calling());
         if core.is_linked(side.other()) && !is_busy {

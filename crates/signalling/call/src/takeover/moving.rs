@@ -4,6 +4,7 @@
 //! The parties may have hung up long ago. Until both have moved, the checkpoints and the open CDR rows therefore keep the
 //! time at which the call was last known to be up, so that a further failure does not bill the time since.
 
+use crate::bridge;
 use crate::context::Env;
 use crate::core::event::{Event, Incoming};
 use crate::core::transactions::Purpose;
@@ -42,6 +43,8 @@ pub(crate) struct Moving {
     ports_until: Option<Instant>,
     /// When the call was last known to be up.
     heard: Now,
+    /// A side that has moved, and when it last talked with joined parties while the other side was missing.
+    talked: Option<(MediaSide, Now)>,
     /// The parties have already moved, and only their media is being restarted.
     is_restart: bool,
     /// When to check whether a linked call must be told that its party is missing.
@@ -191,6 +194,7 @@ impl Moving {
         if self.is_restart && !self.legs.iter().any(TakeoverReinvite::is_paused) {
             self.heard = env.now;
         }
+        self.note_company(core, env);
         match event {
             Event::Anchored(ports) if self.ports_until.is_some() => match ports {
                 Some(ports) => {
@@ -200,7 +204,7 @@ impl Moving {
                     self.answer_again(core, env);
                     self.on_timer(core, env, call)
                 }
-                None => call.ended_at(self.heard).end(core, env, 47, "no media port free"),
+                None => self.backdated(call).end(core, env, 47, "no media port free"),
             },
             Event::Response { about, message } if let Some(side) = self.side_of(about.client) => {
                 let result = self.legs[side.index()].on_response(core, env, &message);
@@ -229,13 +233,34 @@ impl Moving {
             Event::Timer => self.on_timer(core, env, call),
             // The previous node reports what the response to the re-INVITE would have shown.
             Event::Hangup { reason: ENDED_ELSEWHERE } => {
-                call.ended_at(self.heard).on_event(core, env, Event::Hangup { reason: ENDED_WHILE_DOWN })
+                self.backdated(call).on_event(core, env, Event::Hangup { reason: ENDED_WHILE_DOWN })
             }
             Event::Hangup { reason } if SIDES.into_iter().any(|side| self.is_silent(core, env, side)) => {
-                call.ended_at(self.heard).on_event(core, env, Event::Hangup { reason })
+                self.backdated(call).on_event(core, env, Event::Hangup { reason })
             }
             other => call.on_event(core, env, other),
         }
+    }
+
+    fn note_company(&mut self, core: &Core, env: &Env<'_>) {
+        let is_there = |side: &MediaSide| core.leg(*side).is_some_and(|leg| !leg.gone && !leg.is_local());
+        let moved = SIDES.into_iter().filter(is_there).find(|side| self.legs[side.index()].is_idle());
+        if let Some(side) = moved.filter(|_| core.media.hears_company(env.now.mono)) {
+            self.talked = Some((side, env.now));
+        }
+    }
+
+    fn last_audio(&self, side: MediaSide) -> Now {
+        self.talked.filter(|(talker, _)| *talker == side).map_or(self.heard, |(_, at)| at)
+    }
+
+    /// Ends the billed time of each leg at its last audio.
+    fn backdated(&self, mut call: Box<Connected>) -> Box<Connected> {
+        let Some((side, at)) = self.talked else { return call.ended_at(self.heard) };
+        call.early_end.get_or_insert_default().is_wait_free |= call.left.is_none();
+        // `left` dates one side, and `ended_at` the other.
+        let (left, _) = *call.left.get_or_insert((side.other(), self.heard));
+        call.ended_at(if left == side { self.heard } else { at })
     }
 
     /// Resends from this node each 200 that the call's previous node sent. A caller that missed the original moves to
@@ -267,7 +292,7 @@ impl Moving {
         SIDES.into_iter().find(|side| self.legs[side.index()].awaits(client))
     }
 
-    fn on_request(&mut self, core: &mut Core, env: &Env<'_>, call: Box<Connected>, request: Incoming) -> State {
+    fn on_request(&mut self, core: &mut Core, env: &Env<'_>, mut call: Box<Connected>, request: Incoming) -> State {
         let Incoming { server, side, path, ref message } = request;
         let method = message.method();
         let offers = method == Method::Invite || (method != Method::Ack && message.has_sdp());
@@ -286,13 +311,14 @@ impl Moving {
             core.refuse(env, server, 491);
             return State::Connected(call);
         }
-        if method == Method::Bye && core.is_leaving(side) {
+        let is_silent = self.is_silent(core, env, side.other());
+        if method == Method::Bye && bridge::continue_without(core, env, &mut call, side) {
+            call.left = call.left.or(is_silent.then(|| (side, self.last_audio(side))));
             self.legs[side.index()].stage = Stage::Done;
             self.legs[side.other().index()].end_silence(env.now.mono);
             return call.on_event(core, env, Event::Request(request));
         }
-        let is_silent = self.is_silent(core, env, side.other());
-        let call = if method == Method::Bye && is_silent { call.ended_at(self.heard) } else { call };
+        let call = if method == Method::Bye && is_silent { self.backdated(call) } else { call };
         call.on_event(core, env, Event::Request(request))
     }
 
@@ -310,11 +336,11 @@ impl Moving {
     /// that does not ends the call.
     fn on_timer(&mut self, core: &mut Core, env: &Env<'_>, call: Box<Connected>) -> State {
         if env.now.mono >= call.until {
-            return call.ended_at(self.heard).end(core, env, 16, "duration limit");
+            return self.backdated(call).end(core, env, 16, "duration limit");
         }
         match self.ports_until {
             Some(until) if env.now.mono < until => return State::Connected(call),
-            Some(_) => return call.ended_at(self.heard).end(core, env, 47, "relay did not answer"),
+            Some(_) => return self.backdated(call).end(core, env, 47, "relay did not answer"),
             None => {}
         }
         self.report_silence(core, env);
@@ -333,7 +359,7 @@ impl Moving {
         let is_due =
             |link: &MediaSide| core.is_linked(*link) && leg(*link).is_idle() && leg(link.other()).is_missing(now);
         if let Some(link) = SIDES.into_iter().find(is_due) {
-            linked_silence::report(core, env, link, self.heard.mono);
+            linked_silence::report(core, env, link, self.last_audio(link).mono);
             self.legs[link.index()] = TakeoverReinvite::after_silence(link, now);
         }
         self.report_at = Some(now + linked_silence::INTERVAL);
@@ -362,10 +388,7 @@ impl Moving {
             return State::Connected(call);
         };
         if why == NotMoved::Gone && core.is_leaving(side) {
-            core.depart(env, side);
-            (call.left, self.legs[side.index()].stage) = (Some((side, self.heard)), Stage::Done);
-            self.legs[side.other().index()].end_silence(env.now.mono);
-            return State::Connected(call);
+            return self.drop_party(core, env, call, side);
         }
         let (outcome, ending) = match why {
             NotMoved::Gone => ("gone", Ending::new(200, 16, EndedBy::Switch, ENDED_WHILE_DOWN)),
@@ -375,6 +398,22 @@ impl Moving {
         let leg = answered_legs(core, &call).find(|(of, ..)| *of == side);
         core.out.extend(leg.map(|(_, trunk, direction)| Effect::Event(Count::NotMoved { trunk, direction, outcome })));
         let from = (why == NotMoved::Gone).then_some(side);
-        Clearing::release(core, env, &call.ended_at(self.heard), from, &ending, ByeReason::cause(41))
+        if (from.is_some() || core.media.hears_company(env.now.mono))
+            && bridge::continue_without(core, env, &mut call, side)
+        {
+            if from.is_none() {
+                core.bye(env, side, &ByeReason::cause(41));
+            }
+            return self.drop_party(core, env, call, side);
+        }
+        Clearing::release(core, env, &self.backdated(call), from, &ending, ByeReason::cause(41))
+    }
+
+    /// Goes on without a party that has not moved, and whose replacement is under way.
+    fn drop_party(&mut self, core: &mut Core, env: &Env<'_>, mut call: Box<Connected>, side: MediaSide) -> State {
+        core.depart(env, side);
+        (call.left, self.legs[side.index()].stage) = (Some((side, self.heard)), Stage::Done);
+        self.legs[side.other().index()].end_silence(env.now.mono);
+        State::Connected(call)
     }
 }

@@ -199,6 +199,30 @@ fn others_go_on_when_an_original_party_leaves_and_only_the_outside_leg_is_charge
 }
 
 #[test]
+fn others_go_on_and_are_charged_when_a_takeover_loses_an_original_party() {
+    let cases = [
+        (&[ALICE][..], &[BOB, CAROL][..], 120, 120..130),
+        (&[ALICE], &[BOB, CAROL], 20, 20..30),
+        (&[BOB], &[ALICE, CAROL], 120, 1..5),
+        (&[BOB], &[ALICE, CAROL], 20, 1..5),
+        (&[ALICE, CAROL], &[], 120, 1..5),
+    ];
+    for (lost, stay, seconds, billed) in cases {
+        let mut world = joined(OUTSIDE, [""; 4]);
+        lost.iter().for_each(|party| world.agents[*party].script.unresponsive = true);
+        take_over(&mut world);
+        world.run_for(SECOND * seconds);
+        let left = Vec::from_iter(talking(&world).into_iter().filter(|party| !lost.contains(party)));
+        assert_eq!(left, stay, "{}", world.trace());
+        stay.iter().take(1).for_each(|party| hang_up(&mut world, *party));
+        world.run_for(SECOND * 200);
+        assert!(world.node.calls.is_empty(), "{}", world.trace());
+        let charged = world.node.rows.iter().filter(|row| row.deal.is_some()).map(|row| row.duration_ms / 1000);
+        assert!(billed.contains(&charged.sum::<u64>()), "{lost:?} {seconds}: {:?}", world.node.rows);
+    }
+}
+
+#[test]
 fn hold_concerns_only_its_own_leg_while_there_is_a_third_party() {
     for (direction, holds_first) in [("sendonly", false), ("sendonly", true), ("inactive", false), ("inactive", true)] {
         let mut world = calling(OUTSIDE, [""; 4]);
