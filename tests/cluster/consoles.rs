@@ -85,8 +85,9 @@ fn portal_session_over_its_accounts_rate_gets_429() {
 fn quality_page_lists_twenty_troubles_and_links_to_the_rest() {
     let lab = Lab::shared();
     let mut cdrs = "id,call_id,final,started,ended,ingress_trunk,sip_code,q850\n".to_owned();
-    for call in 0..1_200 {
-        let at = Timestamp::now() - Duration::from_millis(100 * (1_200 - call));
+    // Just enough calls to report each trunk, because the survey reads them at low priority beside other tests.
+    for call in 0..150 {
+        let at = Timestamp::now() - Duration::from_millis(100 * (150 - call));
         let _ = writeln!(cdrs, "7.1.{call:x}-1,7.1.{call:x},true,{at:.3},{at:.3},t{},503,34", call % 30);
     }
     fs::create_dir_all(lab.path("data/cdr")).unwrap();
