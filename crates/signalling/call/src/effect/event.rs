@@ -100,7 +100,7 @@ pub enum Event {
     /// Another party is being dialled. Its answer closes a CDR row at once, so the relay must send
     /// [`crate::Input::MediaMeasured`] now.
     Transferring,
-    /// Another party has answered, so the relay must start measuring anew.
+    /// Another party has answered, so the relay must reset its audio statistics.
     Transferred {
         /// The new party's side.
         side: MediaSide,

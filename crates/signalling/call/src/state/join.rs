@@ -62,7 +62,7 @@ pub(super) fn join(core: &mut Core, env: &Env<'_>, party: Party<'_>, into: Optio
         Some(it) => local::respond(core, env, &it.request, it.passed.as_ref(), it.sdp, it.late),
         None => invite.into_iter().for_each(|invite| forward::confirm(core, env, invite, b"")),
     }
-    Connected { left: None, ..call.expect("a call begins with an attempt") }
+    Connected { left: None, early_end: None, ..call.expect("a call begins with an attempt") }
 }
 
 /// Ends the leg on `side` in favour of `leg`. A transferor is notified first, unless it suppressed the subscription.
