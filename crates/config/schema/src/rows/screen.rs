@@ -83,6 +83,18 @@ table! {
 impl Emergency {
     /// The default of `callback_minutes`.
     pub const CALLBACK_MINUTES: u32 = 60;
+
+    /// Whether a call from `country` to another emergency number may be sent to this one. An entry without a `country`
+    /// is unsuitable if its number is an emergency number only elsewhere.
+    #[must_use]
+    pub fn is_suitable_in(&self, country: Country) -> bool {
+        let is_foreign = || {
+            let number = self.number.to_string();
+            let has_others = country.emergency_numbers().next().is_some() && !country.is_emergency(&number);
+            has_others && Country::all().any(|other| other.is_emergency(&number))
+        };
+        !self.test && self.country.map_or_else(|| !is_foreign(), |own| own == country)
+    }
 }
 
 /// The default `callback_minutes`, for rows stored before this column existed.

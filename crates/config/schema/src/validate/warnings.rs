@@ -117,10 +117,15 @@ impl WarningKinds<'_> {
         }
         // A telephone service provider must route emergency calls.
         let Some(country) = row.numbering.as_deref().and_then(|numbering| numbering.country) else { return };
-        let mut known = self.after.screens().values().flat_map(|screen| &screen.emergency);
-        if !known.any(|number| number.country.is_none_or(|of| of == country)) {
+        let listed = || self.after.screens().values().flat_map(|screen| &screen.emergency);
+        if !listed().any(|entry| entry.is_suitable_in(country)) {
+            let consequence = if listed().any(|entry| entry.country.is_none() && !entry.test) {
+                "use the trunks of another country's emergency number"
+            } else {
+                "follow the plan and its limits"
+            };
             self.doubt("emergency", &key, "numbering", || {
-                format!("no [[screen]] has an emergency number for callers in {country}, so their emergency calls follow the plan and its limits")
+                format!("no [[screen]] has an emergency number for callers in {country}, so their emergency calls {consequence}")
             });
         }
     }
@@ -436,6 +441,8 @@ mod tests {
         assert!(messages.iter().any(|line| line.contains("emergency number for callers in FR")), "{messages:?}");
         let german = warnings_for(&format!("{account}{}", screen(", country = \"DE\"")));
         assert!(german.iter().any(|line| line.contains("callers in FR")), "{german:?}");
+        let american = warnings_for(&format!("{}{}", account.replace("FR", "US"), screen("")));
+        assert!(american.iter().any(|line| line.contains("another country's emergency number")), "{american:?}");
         for of in ["", ", country = \"FR\""] {
             assert_eq!(warnings_for(&format!("{account}{}", screen(of))), [""; 0], "{of}");
         }

@@ -35,6 +35,8 @@ pub(crate) struct Screening {
     /// The contacts of the first screen that has any.
     pub(crate) redress: Option<Box<Redress>>,
     emergency: Vec<Emergency>,
+    /// [`KNOWN_ABROAD`] on the trunks of the first entry without a country, for callers whom no listed number suits.
+    fallbacks: Vec<Emergency>,
 }
 
 impl Screening {
@@ -44,7 +46,10 @@ impl Screening {
             let sorted: BTreeSet<Prefix> = screens().flat_map(|screen| prefixes(screen)).copied().collect();
             PrefixIndex::build(sorted.into_iter().map(|prefix| (prefix, 0)))
         };
+        let global = screens().flat_map(|screen| &screen.emergency).find(|it| it.country.is_none() && !it.test);
+        let fallback = |number| Some(Emergency { number: Prefix::leading(number), ..global?.clone() });
         Self {
+            fallbacks: KNOWN_ABROAD.into_iter().filter_map(fallback).collect(),
             called: index(|screen| &screen.block_called),
             caller: index(|screen| &screen.block_caller),
             blocks_invalid_callers: screens().any(|screen| screen.block_invalid_callers),
@@ -85,7 +90,7 @@ impl Screening {
             return None;
         }
         if let Some(service) = called.get(..15).filter(|head| head.eq_ignore_ascii_case("urn:service:sos")) {
-            let first = self.serving(country, |entry| !entry.test)?;
+            let first = self.default_for(country)?;
             return match &called[service.len()..] {
                 "" => Some(first),
                 rest => self.of_service(rest.strip_prefix('.')?, country.or(first.country)).or(Some(first)),
@@ -102,11 +107,17 @@ impl Screening {
         self.serving(country, |entry| entry.number == digits).or_else(national)
     }
 
+    /// The entry for an emergency call that names no listed number.
+    fn default_for(&self, country: Option<Country>) -> Option<&Emergency> {
+        let fallback = || self.fallbacks.iter().find(|entry| is_suitable(entry, country)).or(self.fallbacks.first());
+        self.serving(country, |entry| is_suitable(entry, country)).or_else(fallback)
+    }
+
     /// The entry for a sub-service such as `fire`: its own number, or else one that reaches all services.
     fn of_service(&self, service: &str, country: Option<Country>) -> Option<&Emergency> {
         let listed = |numbers: &[&str]| {
             self.serving(country, |entry| {
-                !entry.test && numbers.iter().any(|number| entry.number == Prefix::leading(number))
+                is_suitable(entry, country) && numbers.iter().any(|number| entry.number == Prefix::leading(number))
             })
         };
         let own = || {
@@ -120,7 +131,7 @@ impl Screening {
     /// prefix for an outside line or the North American 1.
     pub(crate) fn implied_emergency(&self, called: &str, country: Option<Country>) -> Option<&Emergency> {
         if KNOWN_ABROAD.contains(&called.strip_prefix('+').unwrap_or(called)) {
-            return self.serving(Some(country?), |entry| !entry.test);
+            return self.default_for(Some(country?));
         }
         let rest = called.strip_prefix(OUTSIDE_LINE).unwrap_or(called);
         let number: Prefix = if rest == "1911" { "911" } else { rest }.parse().ok()?;
@@ -141,4 +152,8 @@ impl Screening {
     pub(crate) fn is_emergency(&self, prefix: Prefix) -> bool {
         prefix == Prefix::leading("911") || self.emergency.iter().any(|entry| entry.number == prefix)
     }
+}
+
+fn is_suitable(entry: &Emergency, country: Option<Country>) -> bool {
+    country.map_or(!entry.test, |country| entry.is_suitable_in(country))
 }

@@ -150,6 +150,24 @@ fn emergency_calls_go_to_the_services_of_the_callers_country() {
 }
 
 #[test]
+fn emergency_number_never_becomes_that_of_another_country() {
+    let (rows, _) = TABLES.split_once("emergency = [").expect("the screen comes last");
+    let german = "emergency = [{ number = '110', trunks = ['german'] }, { number = '112', trunks = ['german'] }]";
+    let view = view_of(&format!("{rows}{german}"));
+    for (from, called, sent) in [
+        ("joe", "911", "911"),
+        ("joe", "999", "911"),
+        ("joe", "urn:service:sos", "911"),
+        ("joe", "urn:service:sos.fire", "911"),
+        ("ann", "999", "112"),
+        ("ann", "urn:service:sos", "112"),
+    ] {
+        assert_eq!(tries(&view, from, called), [format!("trunk german {sent}")], "{from} {called}");
+        assert!(plan(&view, from, called).expect("a plan").emergency);
+    }
+}
+
+#[test]
 fn a_route_for_911_does_not_take_delhi_along() {
     let view = view_of(TABLES);
     assert_eq!(tries(&view, "old", "+911123456789"), ["trunk delhi +911123456789"]);
