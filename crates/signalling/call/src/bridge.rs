@@ -55,20 +55,36 @@ pub(crate) fn plan(core: &Core) -> Option<Plan> {
     Some(Plan::of_bridge(core.caller.as_ref()?.source.origin().account(), &call))
 }
 
-/// The route that puts the bridge in place of a party that leaves `side`, if the other party has company there.
-pub(crate) fn stand_in(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<Route> {
-    let (plan, other) = (plan(core)?, core.paths.first()?.leg(side.other()));
-    let caller =
-        core.caller.as_deref().filter(|_| !other.is_local() && !other.gone && core.media.has_company())?.clone();
-    let caller = Caller { emergency: false, ..caller };
+/// Whether the other party has company in the bridge if the one on `side` leaves.
+fn can_stand_in(core: &Core, side: MediaSide) -> bool {
+    core.leg(side.other()).is_some_and(|other| !other.is_local() && !other.gone) && core.media.has_company()
+}
+
+/// The route that puts the bridge in place of a party that leaves `side`, if the other party has company there. That
+/// party's account loses its recording, and the new leg belongs to the remaining party.
+pub(crate) fn stand_in(core: &mut Core, env: &Env<'_>, call: &Connected, side: MediaSide) -> Option<Route> {
+    let caller = Caller { emergency: false, ..core.caller.as_deref().filter(|_| can_stand_in(core, side))?.clone() };
+    let [leaving, remaining] = [side, side.other()].map(|side| call.account_at(core, side));
+    if leaving != remaining {
+        core.media.note_departure(&mut core.out, &leaving);
+    }
+    let member = core.media.members().first()?.calls[1].to_string();
+    let plan = Plan::of_bridge(Some(&remaining).filter(|account| !account.is_empty()), &member);
     let requester = Some(Arc::new(Requester { side, caller, payer: None, origin: None, referred_by: None }));
     Some(Route { requester, ..Route::new(plan.attempts, env.now.mono) })
 }
 
+/// Whether the bridge has replaced the caller, and `account` has no other party in it.
+pub(crate) fn has_caller_left(core: &Core, call: &Connected, account: &str) -> bool {
+    call.is_bridge(MediaSide::A)
+        && *call.account_at(core, MediaSide::B) != *account
+        && core.media.members().iter().all(|member| member.account != account)
+}
+
 /// Whether the call goes on without the party on `side`. Unless that is being replaced anyway, this asks for a
 /// [`stand_in`].
-pub(crate) fn continue_without(core: &mut Core, env: &Env<'_>, call: &mut Connected, side: MediaSide) -> bool {
-    if core.transfer.is_none() && !core.is_leaving(side) && stand_in(core, env, side).is_some() {
+pub(crate) fn continue_without(core: &mut Core, call: &mut Connected, side: MediaSide) -> bool {
+    if core.transfer.is_none() && !core.is_leaving(side) && can_stand_in(core, side) {
         core.transfer = Some(Transfer::new(side, None, None));
         call.early_end.get_or_insert_default().is_wait_free = true;
     }

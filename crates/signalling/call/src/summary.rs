@@ -97,6 +97,14 @@ impl Call {
         if let Some(call) = self.state.answered() {
             let state = if self.state.connected().is_some() { "connected" } else { "answered" };
             summary.established(state, &call.callee, now);
+            // The accounts in a summary may see and end the call.
+            if call.is_bridge(call.side) {
+                summary.egress_account = call.account_at(core, call.side);
+                summary.payers.extend(call.other.iter().flat_map(|row| &row.deal).flat_map(|it| it.payers()).cloned());
+            }
+            if crate::bridge::has_caller_left(core, call, &summary.ingress_account) {
+                (summary.ingress_account, summary.ingress_trunk, summary.ingress_user) = Default::default();
+            }
         } else if let State::Calling(state) = &self.state
             && let Some(attempt) = state.dialling.attempts().min_by_key(|attempt| attempt.ringing.is_none())
         {

@@ -84,7 +84,7 @@ impl Media {
         }
     }
 
-    fn apply_pauses(&self, out: &mut VecDeque<Effect>) {
+    pub(super) fn apply_pauses(&self, out: &mut VecDeque<Effect>) {
         if self.services.as_ref().is_some_and(|services| services.bridge.has_audio) {
             self.reconfigure_engine(out);
         }

@@ -60,7 +60,7 @@ impl Recording {
             for recorder in self.is_stored.then_some(None).into_iter().chain(self.recorder.clone().map(Some)) {
                 for account in self.accounts.iter().cloned().map(Some).chain(self.accounts.is_empty().then_some(None)) {
                     let (recorder, is_required) = (recorder.clone(), self.is_required);
-                    self.destinations.push(Destination { recorder, account, is_required });
+                    self.destinations.push(Destination { recorder, account, is_required, has_left: false });
                 }
             }
         }
@@ -99,12 +99,21 @@ impl Bridge {
         self.recording.is_some() || !self.members.is_empty()
     }
 
-    /// During a pause, the recordings that continue.
+    /// Whether the destination's account has no party left in the conversation.
+    fn is_absent(&self, destination: &Destination) -> bool {
+        destination.has_left && self.members.iter().all(|member| Some(&member.account) != destination.account.as_ref())
+    }
+
+    /// The recordings that continue while others are paused, or have stopped because their account has left. The empty
+    /// name stands for a recording that belongs to no account.
     pub(super) fn pause(&self) -> Option<Unpaused> {
-        let (recording, pauses) = (self.recording.as_ref()?, self.pauses.as_ref()?);
-        let running = || recording.destinations.iter().filter(|it| !pauses.applies_to(it.account.as_deref()));
-        pauses.applies_to(None).then(|| Unpaused {
-            accounts: distinct(running().filter(|it| it.recorder.is_none()).flat_map(|it| &it.account)),
+        let all = &self.recording.as_ref()?.destinations;
+        let is_paused = |account: Option<&str>| self.pauses.as_ref().is_some_and(|pauses| pauses.applies_to(account));
+        let running = || all.iter().filter(|it| !is_paused(it.account.as_deref()) && !self.is_absent(it));
+        let no_account = String::new();
+        let stored = running().filter(|it| it.recorder.is_none());
+        (is_paused(None) || all.iter().any(|it| self.is_absent(it))).then(|| Unpaused {
+            accounts: distinct(stored.map(|it| it.account.as_ref().unwrap_or(&no_account))),
             recorders: distinct(running().flat_map(|it| &it.recorder)),
         })
     }
@@ -126,6 +135,17 @@ impl Media {
         if recording.is_some() {
             self.services.get_or_insert_default().bridge.record(recording.map(Box::new));
         }
+    }
+
+    /// Limits the recordings of `account`, whose party has hung up, to the time that it has a joined party.
+    pub(crate) fn note_departure(&mut self, out: &mut VecDeque<Effect>, account: &str) {
+        let Some(recording) = self.services.as_mut().and_then(|it| it.bridge.recording.as_mut()) else { return };
+        for destination in &mut recording.destinations {
+            destination.has_left |= destination.account.as_deref() == Some(account);
+        }
+        // A checkpoint that is paused but lists no pauses would be restored as paused for all accounts.
+        self.pauses_mut();
+        self.apply_pauses(out);
     }
 
     /// Has the parties told that another call of the bridge records them, unless this call has its own notice.
@@ -153,7 +173,8 @@ impl Media {
     }
 
     fn destinations(&self) -> impl Iterator<Item = &Destination> {
-        self.recording().into_iter().flat_map(|recording| &recording.destinations)
+        let all = self.recording().into_iter().flat_map(|recording| &recording.destinations);
+        all.filter(|it| self.services.as_ref().is_some_and(|services| !services.bridge.is_absent(it)))
     }
 
     /// The trunks of the call's external recorders, possibly repeated.
@@ -174,13 +195,13 @@ impl Media {
 
     /// Whether the call must end if it cannot be recorded.
     pub(crate) fn is_recording_required(&self) -> bool {
-        self.recording().is_some_and(|recording| recording.is_required)
+        self.recording().is_some_and(|recording| recording.is_required) && self.destinations().any(|it| it.is_required)
     }
 
     pub(crate) fn recording_state(&self) -> Option<RecordingState> {
-        let recording = self.recording().filter(|it| it.has_started && !it.destinations.is_empty())?;
+        self.recording().filter(|it| it.has_started).and(self.destinations().next())?;
         let is_paused = self.services.as_ref()?.bridge.pause() == Some(Unpaused::default());
-        let accounts = distinct(recording.destinations.iter().flat_map(|it| &it.account));
+        let accounts = distinct(self.destinations().flat_map(|it| &it.account));
         Some(RecordingState { is_paused, is_pending: false, accounts })
     }
 
@@ -196,7 +217,7 @@ impl Media {
         if recording.is_stored && !std::mem::replace(&mut bridge.is_listening, true) {
             out.push_back(Effect::StartRecording { accounts: recording.accounts.clone() });
         }
-        std::mem::take(&mut bridge.is_opaque) && recording.is_required
+        std::mem::take(&mut bridge.is_opaque) && self.is_recording_required()
     }
 
     /// Has the notice played to the new party on `side`.

@@ -57,8 +57,15 @@ impl Connected {
         if side == self.side { Some(&self.callee) } else { self.other.as_deref() }
     }
 
+    /// Whether the party on `side` stands for the other calls of a bridge.
+    pub(crate) fn is_bridge(&self, side: MediaSide) -> bool {
+        self.callee_of(side).is_some_and(|row| *row.trunk == *schema::Trunk::BRIDGE)
+    }
+
     /// The account of the party on `side`; empty if it has none. After a takeover, only the CDR row has a local party's.
     pub(crate) fn account_at(&self, core: &Core, side: MediaSide) -> Arc<str> {
+        // A bridge gives no rights of its own.
+        let side = if self.is_bridge(side) { side.other() } else { side };
         let local = self.callee_of(side).filter(|_| core.leg(side).is_some_and(Leg::is_local));
         local.map(|row| row.account.clone()).or_else(|| Some(core.party(side)?.account())).unwrap_or_default()
     }

@@ -160,7 +160,7 @@ impl Connected {
 
     fn on_bye(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, request: &Incoming) -> State {
         let Incoming { server, side, ref message, .. } = *request;
-        if crate::bridge::continue_without(core, env, &mut self, side) {
+        if crate::bridge::continue_without(core, &mut self, side) {
             core.refuse(env, server, 200);
             core.depart(env, side);
             self.left.get_or_insert((side, env.now));

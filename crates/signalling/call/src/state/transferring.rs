@@ -66,7 +66,7 @@ impl NewParty {
             Some(Step::Dial(Dialled::Agents(queue, agents))) => {
                 onward::plan(core, env, call, by, Onward::Agents(&queue, &agents)).map_err(refused::by_gate)?
             }
-            _ => crate::bridge::stand_in(core, env, by).ok_or_else(no_target)?,
+            _ => crate::bridge::stand_in(core, env, call, by).ok_or_else(no_target)?,
         };
         core.route = Some(Box::new(route));
         core.out.push_back(Effect::Event(Count::Transferring));

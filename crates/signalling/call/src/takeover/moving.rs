@@ -312,7 +312,7 @@ impl Moving {
             return State::Connected(call);
         }
         let is_silent = self.is_silent(core, env, side.other());
-        if method == Method::Bye && bridge::continue_without(core, env, &mut call, side) {
+        if method == Method::Bye && bridge::continue_without(core, &mut call, side) {
             call.left = call.left.or(is_silent.then(|| (side, self.last_audio(side))));
             self.legs[side.index()].stage = Stage::Done;
             self.legs[side.other().index()].end_silence(env.now.mono);
@@ -398,8 +398,7 @@ impl Moving {
         let leg = answered_legs(core, &call).find(|(of, ..)| *of == side);
         core.out.extend(leg.map(|(_, trunk, direction)| Effect::Event(Count::NotMoved { trunk, direction, outcome })));
         let from = (why == NotMoved::Gone).then_some(side);
-        if (from.is_some() || core.media.hears_company(env.now.mono))
-            && bridge::continue_without(core, env, &mut call, side)
+        if (from.is_some() || core.media.hears_company(env.now.mono)) && bridge::continue_without(core, &mut call, side)
         {
             if from.is_none() {
                 core.bye(env, side, &ByeReason::cause(41));

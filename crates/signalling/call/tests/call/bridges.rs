@@ -29,8 +29,8 @@ number = [{ number = '+442071230000', account = 'acme', to = 'menu:main' }]
 screen = [{ name = 'all', emergency = [{ number = '112', trunks = ['t2'] }] }]
 ";
 
-/// Alice has called `number`. Bob is the carrier, and the others are her colleagues. Their trunks have further keys.
-fn calling_with(tables: &str, number: &str, trunks: [&str; 4], script: Script) -> World {
+/// Bob is the carrier, and the others are Alice's colleagues. Their trunks have further keys.
+fn idle(tables: &str, trunks: [&str; 4], script: Script) -> World {
     let script = Script { negotiates: true, ..script };
     let mut world = World::new(5, Faults::default(), script.clone(), vec![script; 3]);
     let trunk = |(last, more): (u8, &str)| {
@@ -44,6 +44,12 @@ fn calling_with(tables: &str, number: &str, trunks: [&str; 4], script: Script) -
     };
     world.node.view = view(&[tables, &(1..).zip(trunks).map(trunk).collect::<String>()].concat());
     world.node.effects = Some(Vec::new());
+    world
+}
+
+/// Alice has called `number`.
+fn calling_with(tables: &str, number: &str, trunks: [&str; 4], script: Script) -> World {
+    let mut world = idle(tables, trunks, script);
     world.call(number);
     world.run_for(SECOND * 2);
     world
@@ -413,4 +419,44 @@ fn inbound_charge_ends_when_the_callers_colleague_has_left_too() {
     end(&mut world);
     let charged = world.node.rows.iter().filter(|row| row.deal.is_some());
     assert!((22..28).contains(&charged.map(|row| row.duration_ms / 1000).sum::<u64>()), "{:?}", world.node.rows);
+}
+
+/// Whether `account` may see and end the first call, and whether its recording gets the audio.
+fn access_of(world: &World, account: &str) -> [bool; 2] {
+    let summary = world.node.calls[0].summary(world.now);
+    let is_recorded = |plan: &Plan| !plan.is_paused || plan.unpaused.accounts.iter().any(|name| name == account);
+    [[&*summary.ingress_account, &*summary.egress_account].contains(&account), plan(world, 1).is_some_and(is_recorded)]
+}
+
+/// Dave of acme and Bob are in a call that both record. Bob's colleague has joined it, in Alice's place.
+fn joined_by_bobs_colleague(caller: usize) -> World {
+    let tables = TABLES.replace("to = 'menu:main'", "to = 'trunk:t4'");
+    let mut world = idle(&tables, ["", "record = true", "", "record = true"], Script::default());
+    let script = world.agents[BOB].script.clone();
+    world.agents[ALICE] = Agent::new("192.0.2.2:5062".parse().expect("an address"), world.node.address, script);
+    world.agents[ALICE].name = "colleague".into();
+    world.act(caller, |agent, now| agent.call(now, if caller == BOB { MENU } else { OUTSIDE }));
+    world.run_for(SECOND * 2);
+    assert_eq!(join(&mut world, ALICE, BOB), 200, "{}", world.trace());
+    world
+}
+
+#[test]
+fn account_loses_the_call_and_its_audio_when_its_last_party_leaves() {
+    for (caller, leaving) in [(DAVE, &[DAVE][..]), (BOB, &[DAVE]), (DAVE, &[DAVE, CAROL])] {
+        let mut world = joined_by_bobs_colleague(caller);
+        if leaving.contains(&CAROL) {
+            assert_eq!(join(&mut world, CAROL, DAVE), 200);
+        }
+        for party in leaving {
+            assert_eq!(access_of(&world, "acme"), [true; 2]);
+            hang_up(&mut world, *party);
+        }
+        for _ in 0..2 {
+            assert_eq!(talking(&world), [ALICE, BOB], "{}", world.trace());
+            assert_eq!(["acme", "carrier"].map(|name| access_of(&world, name)), [[false; 2], [true; 2]], "{leaving:?}");
+            take_over(&mut world);
+        }
+        end(&mut world);
+    }
 }
