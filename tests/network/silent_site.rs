@@ -53,35 +53,48 @@ fn phones_that_fail_over_count_together_although_different_nodes_have_their_call
     wait_formed(&mut servers);
     servers[0].apply(&sites::tables(), &servers);
     // The node at AMS has no postponed call left by the time that the other one needs its count.
+    let mut live_calls = 0.0;
     let [moved, ..] = [("udp", &udp, 0), ("idle", &idle, 0), ("tcp", &tcp, 2)].map(|(name, phone, standby)| {
         phone.register();
-        talk_with_standby(name, [phone, &carrier], &servers, standby)
+        live_calls += 1.0;
+        talk_with_standby(name, [phone, &carrier], &servers, standby, live_calls)
     });
 
     network.cut(&[LON], &[FRA, AMS]);
     let waiting = || [0, 2].map(|index| servers[index].metric("tandem_takeover_waiting"));
-    wait_until("both sites postpone their takeovers", WAIT, || waiting() == [2.0, 1.0]);
+    wait_until("all takeovers are postponed", WAIT, || waiting().iter().sum::<f64>() == live_calls);
     network.cut(&[LON], &PARTNERS);
     servers[1].kill();
     let failure = Instant::now();
-    let is_taken_over = || servers[0].metric("tandem_takeover_waiting") == 0.0;
+    let is_taken_over = || [0, 2].iter().all(|index| servers[*index].metric("tandem_takeover_waiting") == 0.0);
     wait_until("the call of the phone that does not fail over is taken over too", 2 * WAIT, is_taken_over);
     survives(&moved, [&udp, &carrier], failure);
 }
 
-/// Places calls at [`LON`] until one is replicated to `servers[standby]`, and returns its label.
-fn talk_with_standby(name: &str, parties: [&Peer; 2], servers: &[Server<'_>], standby: usize) -> String {
-    let kept = || [0, 1, 2].map(|index| servers[index].metric("tandem_checkpoints_kept"));
-    let before = kept();
+/// Places calls at [`LON`] until one is replicated to `servers[standby]`, and returns its label. `live_calls` includes it.
+fn talk_with_standby(
+    name: &str,
+    parties: [&Peer; 2],
+    servers: &[Server<'_>],
+    standby: usize,
+    live_calls: f64,
+) -> String {
+    // Only the total is certain: the replicas of earlier calls move if their standby stalls.
+    let replicas_at_standby = |total: f64| {
+        let mut replicas = [0.0; 3];
+        wait_until(&format!("{total} replicas, one for each live call"), WAIT, || {
+            replicas = [0, 1, 2].map(|index| servers[index].metric("tandem_checkpoints_kept"));
+            replicas.iter().sum::<f64>() == total
+        });
+        replicas[standby]
+    };
     for attempt in 0..30 {
-        let label = format!("{name}-{attempt}");
+        let (label, before) = (format!("{name}-{attempt}"), replicas_at_standby(live_calls - 1.0));
         talk(&label, parties, OUTSIDE, LON);
-        wait_until("the call has a replica", WAIT, || kept() != before);
-        if kept()[standby] > before[standby] {
+        if replicas_at_standby(live_calls) > before {
             return label;
         }
         parties[0].hang_up(&label);
-        wait_until("the replica is deleted", WAIT, || kept() == before);
     }
     panic!("{} never became the standby", servers[standby].name());
 }

@@ -173,6 +173,12 @@ impl Calls {
         (0..self.directory.parts()).map(in_part).sum()
     }
 
+    /// The number of other nodes' calls whose checkpoints this node holds.
+    #[must_use]
+    pub fn replicas(&self) -> usize {
+        self.replication.kept.len()
+    }
+
     /// Whether this node controls an active emergency call. Visits every call.
     pub(crate) fn has_emergency_call(&self) -> bool {
         let mut calls = (0..self.directory.parts()).flat_map(|part| self.directory.part(part));
