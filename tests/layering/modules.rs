@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 
 use crate::source::{crates, rust_files};
 
-/// Files that cargo finds by itself.
+/// Files that cargo finds by itself, and generated code, which is included.
 fn is_root(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let folder = path.parent().and_then(Path::file_name).unwrap_or_default().to_string_lossy();
-    matches!(&*name, "main.rs" | "lib.rs" | "build.rs") || matches!(&*folder, "tests" | "benches" | "examples" | "bin")
+    matches!(&*name, "main.rs" | "lib.rs" | "build.rs")
+        || matches!(&*folder, "tests" | "benches" | "examples" | "bin" | "generated")
 }
 
 /// The files that may declare this one as a module: those in its directory, or the directory's own module file.

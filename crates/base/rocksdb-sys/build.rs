@@ -11,8 +11,8 @@ use std::{env, fs};
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
-/// The `rocksdb` crate calls functions that RocksDB 8 removed.
-const SUPPORTED: &str = "#define ROCKSDB_MAJOR 7";
+/// Later versions removed some functions of the bindings. Tandem calls none of them, or the link would fail.
+const OLDEST_MAJOR_VERSION: u32 = 7;
 
 fn main() -> Result<()> {
     let out = PathBuf::from(env::var("OUT_DIR")?);
@@ -20,9 +20,12 @@ fn main() -> Result<()> {
     let include = PathBuf::from(setting("ROCKSDB_INCLUDE_DIR").unwrap_or_else(|| "/usr/include".into()));
     let version = include.join("rocksdb/version.h");
     println!("cargo:rerun-if-changed=build.rs");
-    if compile.is_none() && fs::read_to_string(&version).is_ok_and(|header| header.contains(SUPPORTED)) {
+    if compile.is_none() && major_version(&version).is_some_and(|major| major >= OLDEST_MAJOR_VERSION) {
         println!("cargo:rerun-if-changed={}", version.display());
-        link_system(&include, library, &out)?;
+        if let Some(directory) = library {
+            println!("cargo:rustc-link-search=native={directory}");
+        }
+        println!("cargo:rustc-link-lib=dylib=rocksdb");
     } else {
         compile_published(&out)?;
     }
@@ -35,21 +38,9 @@ fn setting(name: &str) -> Option<String> {
     env::var(name).ok()
 }
 
-fn link_system(include: &Path, library: Option<String>, out: &Path) -> Result<()> {
-    let bindings = bindgen::Builder::default()
-        .header(include.join("rocksdb/c.h").to_string_lossy())
-        .allowlist_function("rocksdb_.*")
-        .allowlist_var("rocksdb_.*")
-        .allowlist_type("rocksdb_.*")
-        .ctypes_prefix("libc")
-        .layout_tests(false)
-        .generate()?;
-    bindings.write_to_file(out.join("bindings.rs"))?;
-    if let Some(directory) = library {
-        println!("cargo:rustc-link-search=native={directory}");
-    }
-    println!("cargo:rustc-link-lib=dylib=rocksdb");
-    Ok(())
+fn major_version(header: &Path) -> Option<u32> {
+    let text = fs::read_to_string(header).ok()?;
+    text.lines().find_map(|line| line.strip_prefix("#define ROCKSDB_MAJOR")?.trim().parse().ok())
 }
 
 /// Builds the published crate as a project of its own: as a dependency it would be replaced by this one.
@@ -60,7 +51,7 @@ fn compile_published(out: &Path) -> Result<()> {
     fs::write(
         project.join("Cargo.toml"),
         "package = { name = 'published', version = '0.0.0', edition = '2021' }\nlib.path = 'lib.rs'\nworkspace = {}\n\
-         dependencies.librocksdb-sys = '=0.10.0'\n",
+         dependencies.librocksdb-sys = { version = '=0.10.0', features = ['snappy'] }\n",
     )?;
     let status = Command::new(env::var("CARGO")?)
         .args(["build", "--release", "--target", &env::var("TARGET")?, "--target-dir", "target"])
@@ -73,15 +64,13 @@ fn compile_published(out: &Path) -> Result<()> {
         .stdout(Stdio::null())
         .status()?;
     if !status.success() {
-        return Err(
-            "failed to compile RocksDB; install a C++ compiler, or RocksDB 7 (Debian 12: librocksdb-dev)".into()
-        );
+        return Err("failed to compile RocksDB; install RocksDB 7 or newer, or a C++ compiler and libclang".into());
     }
     let builds = fs::read_dir(project.join("target").join(env::var("TARGET")?).join("release/build"))?;
     let mut outputs = builds.flatten().map(|build| build.path().join("out"));
     let built = outputs.find(|output| output.join("librocksdb.a").exists()).ok_or("librocksdb.a was not built")?;
-    fs::copy(built.join("bindings.rs"), out.join("bindings.rs"))?;
     println!("cargo:rustc-link-search=native={}", built.display());
     println!("cargo:rustc-link-lib=static=rocksdb");
+    println!("cargo:rustc-link-lib=static=snappy");
     Ok(())
 }

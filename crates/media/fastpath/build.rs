@@ -27,6 +27,6 @@ fn compile(program: &str) {
         .status();
     assert!(
         status.as_ref().is_ok_and(std::process::ExitStatus::success),
-        "{clang} failed to compile {source} ({status:?}); install clang and libbpf-dev with `scripts/install kernel`"
+        "{clang} failed to compile {source} ({status:?}); install clang and libbpf-dev with `scripts/install build`"
     );
 }

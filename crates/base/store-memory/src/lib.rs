@@ -2,16 +2,20 @@
 //!
 //! By default, RocksDB gives every column family its own cache and 64 MB write buffers. Under light traffic these take
 //! hours to fill, which looks like a leak.
+//!
+//! The options also fix the file format, so that data moves between builds with different versions of RocksDB.
 
 pub mod bulk;
 
-use rocksdb::{BlockBasedOptions, Cache, Options};
+use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, Options};
 use std::sync::{LazyLock, OnceLock};
 
 /// The budget unless [`set_budget`] is called.
 pub const DEFAULT_MEGABYTES: usize = 160;
 /// The cache has what the stores' shares leave.
 const CACHE_PERCENT: usize = 30;
+/// The newest table format that RocksDB 7 reads. Version 9 would write format 6.
+const TABLE_FORMAT_VERSION: i32 = 5;
 
 static MEGABYTES: OnceLock<usize> = OnceLock::new();
 static CACHE: LazyLock<Cache> =
@@ -31,7 +35,17 @@ fn share(percent: usize) -> usize {
 pub fn table_options() -> BlockBasedOptions {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(&CACHE);
+    table.set_format_version(TABLE_FORMAT_VERSION);
     table
+}
+
+/// Options whose files every supported RocksDB can read, whatever the defaults of the linked version.
+#[must_use]
+pub fn portable_options() -> Options {
+    let mut options = Options::default();
+    options.set_block_based_table_factory(&table_options());
+    options.set_compression_type(DBCompressionType::Snappy);
+    options
 }
 
 /// A RocksDB database of a node.
@@ -61,8 +75,7 @@ impl Store {
     /// Options for the database and for each of its column families, to which the caller adds its own.
     #[must_use]
     pub fn options(self) -> Options {
-        let (mut options, bytes) = (Options::default(), self.write_bytes());
-        options.set_block_based_table_factory(&table_options());
+        let (mut options, bytes) = (portable_options(), self.write_bytes());
         options.set_db_write_buffer_size(bytes);
         // One buffer fills while the other is flushed.
         options.set_write_buffer_size(bytes / 2);

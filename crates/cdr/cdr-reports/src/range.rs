@@ -3,7 +3,7 @@
 use cdr::{Error, Period};
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, ToSpan as _, Zoned};
+use jiff::{Timestamp, ToSpan as _, ZonedDateTime};
 use primitives::clock::Wall;
 
 /// The start and end of a range as the user wrote them. Each is an RFC 3339 time, or a local time, date or month.
@@ -59,8 +59,8 @@ impl Range {
         })
     }
 
-    fn local(&self, time: Wall) -> Option<Zoned> {
-        Some(Timestamp::from_millisecond(i64::try_from(time.0).ok()?).ok()?.to_zoned(self.zone.clone()))
+    fn local(&self, time: Wall) -> Option<ZonedDateTime> {
+        Some(Timestamp::from_millisecond(i64::try_from(time.0).ok()?).ok()?.to_zoned_datetime(self.zone.clone()))
     }
 
     fn start_of_day(&self, time: Wall) -> Option<Wall> {

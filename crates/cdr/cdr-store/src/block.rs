@@ -1,6 +1,6 @@
 //! Encodes CDR rows column by column, which puts similar values next to each other.
 //!
-//! Tandem compresses blocks itself, because RocksDB has no compression if it is compiled from source. A store is
+//! Tandem compresses blocks itself, because Snappy is the only compression that every build of RocksDB has. A store is
 //! therefore equally small in every build, and can be opened by every build.
 
 use crate::error::{Result, damaged, failed};

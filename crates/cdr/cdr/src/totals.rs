@@ -42,7 +42,7 @@ impl Period {
     /// The start of the period that contains `time`.
     #[must_use]
     pub fn start(self, zone: &TimeZone, time: Wall) -> Option<Wall> {
-        let local = Timestamp::from_millisecond(i64::try_from(time.0).ok()?).ok()?.to_zoned(zone.clone());
+        let local = Timestamp::from_millisecond(i64::try_from(time.0).ok()?).ok()?.to_zoned_datetime(zone.clone());
         let start = match self {
             Self::Hour => local.checked_sub(local.minute().minutes().seconds(local.second())),
             Self::Day => local.start_of_day(),

@@ -2,7 +2,7 @@
 
 #![allow(missing_docs, unreachable_pub, clippy::wildcard_enum_match_arm, clippy::too_many_lines)]
 
-tonic::include_proto!("tandem.v1");
+include!("../generated/mesh.rs");
 
 pub use placement::PROTOCOL;
 /// The oldest protocol version that this release supports.

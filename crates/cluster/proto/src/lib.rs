@@ -5,12 +5,10 @@ mod body;
 mod conversion;
 pub mod legacy;
 mod method;
-#[cfg(test)]
-mod released;
 
 #[allow(missing_docs, clippy::all, clippy::wildcard_enum_match_arm, reason = "generated")]
 mod messages {
-    include!(concat!(env!("OUT_DIR"), "/tandem.v1.rs"));
+    include!("../generated/messages.rs");
 }
 
 pub use body::{Body, Encoding};
@@ -18,4 +16,4 @@ pub use conversion::Convert;
 pub use messages::*;
 pub use method::{Method, Reply, Request};
 
-include!(concat!(env!("OUT_DIR"), "/convert.rs"));
+include!("../generated/convert.rs");

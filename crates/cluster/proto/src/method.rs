@@ -79,7 +79,7 @@ macro_rules! any_message {
     };
 }
 
-include!(concat!(env!("OUT_DIR"), "/methods.rs"));
+include!("../generated/methods.rs");
 
 impl Method {
     /// Whether it transfers stored data, which must not delay call control.

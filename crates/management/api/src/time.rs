@@ -20,7 +20,7 @@ pub fn parse_time(text: &str) -> Option<Wall> {
     let read = |text: &str| text.parse::<Timestamp>().ok();
     // Given a time without an offset, jiff would parse the date and drop the time.
     let day = text.parse::<Date>().ok().filter(|day| day.to_string() == text);
-    let date = || day?.to_zoned(TimeZone::UTC).ok().map(|begin| begin.timestamp());
+    let date = || day?.to_zoned_datetime(TimeZone::UTC).ok().map(|begin| begin.timestamp());
     let time = read(text).or_else(|| read(&text.replace(' ', "+"))).or_else(date)?;
     u64::try_from(time.as_millisecond()).ok().map(Wall)
 }

@@ -13,7 +13,7 @@ use control::logins::Auditor;
 use control::{ControlPlane, Imports};
 use http_server::Peer;
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use parking_lot::Mutex;
 use primitives::clock::Wall;
 use routing::View;
@@ -176,9 +176,9 @@ impl Cx {
         &self.zone
     }
 
-    pub(crate) fn local(&self, at: Wall) -> Zoned {
+    pub(crate) fn local(&self, at: Wall) -> ZonedDateTime {
         let time = i64::try_from(at.0).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or_default();
-        time.to_zoned(self.zone.clone())
+        time.to_zoned_datetime(self.zone.clone())
     }
 
     /// A number that makes an element's ID unique in this page.
@@ -272,8 +272,9 @@ impl Cx {
     /// A time in RFC 3339, or a date or date and time in the user's zone.
     pub(crate) fn time(&self, name: &str) -> Result<Option<Wall>, Problem> {
         let parse = |text: &str| {
-            let local =
-                || Some(text.parse::<jiff::civil::DateTime>().ok()?.to_zoned(self.zone.clone()).ok()?.timestamp());
+            let local = || {
+                Some(text.parse::<jiff::civil::DateTime>().ok()?.to_zoned_datetime(self.zone.clone()).ok()?.timestamp())
+            };
             let time = text.parse::<Timestamp>().ok().or_else(local);
             time.and_then(|time| u64::try_from(time.as_millisecond()).ok()).map(Wall).ok_or_else(|| {
                 Problem::parameter(name, format!("`{text}` is not a time")).hint("write it as 2026-01-31 07:00")

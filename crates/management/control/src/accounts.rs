@@ -134,7 +134,7 @@ fn lasts(left: Money, spent: Money, age_ms: u64) -> Option<u64> {
 fn since_midnight(zone: Option<&str>, now: Wall) -> u64 {
     let zone = zone.and_then(|name| TimeZone::get(name).ok()).unwrap_or(TimeZone::UTC);
     let time = i64::try_from(now.0).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or_default();
-    let time = time.to_zoned(zone);
+    let time = time.to_zoned_datetime(zone);
     let begun = time.start_of_day().map_or(time.timestamp(), |begun| begun.timestamp());
     u64::try_from(time.timestamp().as_millisecond() - begun.as_millisecond()).unwrap_or(0)
 }

@@ -179,6 +179,13 @@ fn dialled(keys: &str, method: DigitMethod) -> Vec<Sent> {
     call.finish().rtp
 }
 
+/// Whether the optional libraries for G.729 and AMR are installed. If not, the test is reported as skipped.
+#[track_caller]
+fn has_licensed_codecs() -> bool {
+    let is_installed = |name| Codec::described(name, None).is_some_and(Codec::is_available);
+    testenv::has(["G729", "AMR", "AMR-WB"].into_iter().all(is_installed), "G.729 and AMR: scripts/install system")
+}
+
 #[test]
 fn audio_survives_each_codec_and_packet_time() {
     assert!(Codec::Opus.is_available(), "install libopus0");
@@ -447,6 +454,9 @@ fn rtcp_reports_the_sent_stream_and_continues_in_silence() {
 
 #[test]
 fn licensed_codecs_carry_audio_conceal_a_loss_and_survive_random_payloads() {
+    if !has_licensed_codecs() {
+        return;
+    }
     let (pcmu, mut seed) = (|| leg(Codec::Pcmu, 20, EVENTS), 1);
     for (codec, ptime) in Codec::LICENSED.into_iter().flat_map(|codec| [(codec, 20), (codec, 60)]) {
         let coded = || leg(codec, ptime, EVENTS);
@@ -470,6 +480,9 @@ fn licensed_codecs_carry_audio_conceal_a_loss_and_survive_random_payloads() {
 
 #[test]
 fn amr_mode_follows_the_mode_set_and_the_receivers_requests() {
+    if !has_licensed_codecs() {
+        return;
+    }
     let codec = Codec::described("AMR", Some("octet-align=1")).expect("supported");
     let mut to = leg(codec, 20, EVENTS);
     to.encoding.as_mut().expect("set").max_bitrate = codec.max_bitrate(Some("mode-set=0,2,4"));

@@ -3,8 +3,4 @@
 
 #![allow(missing_docs, unreachable_pub, dead_code, clippy::all, reason = "generated")]
 
-include!(concat!(env!("OUT_DIR"), "/tandem.stored.v1.rs"));
-
-#[cfg(test)]
-#[path = "../../../cluster/proto/src/released.rs"]
-mod released;
+include!("../generated/stored.rs");

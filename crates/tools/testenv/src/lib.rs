@@ -31,3 +31,13 @@ pub fn skip(requirement: &str) {
         file.and_then(|mut file| file.write_all(line.as_bytes())).expect("the list of skipped tests is writable");
     }
 }
+
+/// Returns `is_met`, after a [`skip`] if it is false.
+#[track_caller]
+#[must_use]
+pub fn has(is_met: bool, requirement: &str) -> bool {
+    if !is_met {
+        skip(requirement);
+    }
+    is_met
+}

@@ -28,7 +28,7 @@ fn extracted(name: &str, invoice: &Invoice) -> Option<String> {
     };
     let Some(output) = pdf.and_then(|pdf| Command::new("pdftotext").arg("-layout").arg(pdf).arg("-").output().ok())
     else {
-        testenv::skip("pdftotext and fonts for all scripts: scripts/install test");
+        testenv::skip("pdftotext and fonts for all scripts: scripts/install system");
         return None;
     };
     assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
@@ -40,7 +40,7 @@ fn xml_satisfies_the_schema_and_the_business_rules() {
     let home = std::env::home_dir().unwrap_or_default().join(".cache/tandem-venv");
     let bin = std::env::var_os("TANDEM_VENV").map_or(home, PathBuf::from).join("bin");
     if !bin.join("facturx-xmlcheck").exists() {
-        return testenv::skip("factur-x and saxonche: scripts/install test");
+        return testenv::skip("factur-x and saxonche: scripts/install system");
     }
     let files = samples::all().into_iter().map(|(name, it)| save(&format!("{name}.xml"), text(Format::Xml, &it)));
     // This one shows that the validator does apply the rules.

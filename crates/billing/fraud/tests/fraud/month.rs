@@ -156,7 +156,7 @@ fn ordinary_month_blocks_no_account() {
 
 #[test]
 #[ignore = "the full trial: ten months"]
-fn figure_ordinary_months_block_no_account() {
+fn ten_ordinary_months_block_no_account() {
     let (calls, high_risk) = (1..=10).map(month).fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
     println!("{} account-months, {calls} calls, {high_risk} of them high-risk: no incident", 10 * CUSTOMERS.len());
 }

@@ -69,7 +69,7 @@ impl Calendar {
     /// The first instant of a day.
     #[must_use]
     pub fn start(&self, day: Day) -> Wall {
-        let midnight = day.date().to_zoned(self.zone.clone());
+        let midnight = day.date().to_zoned_datetime(self.zone.clone());
         Wall(midnight.map_or(u64::MAX, |at| u64::try_from(at.timestamp().as_millisecond()).unwrap_or(0)))
     }
 
@@ -77,7 +77,7 @@ impl Calendar {
         let time = i64::try_from(at.0).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
         let date = self.zone.to_datetime(time.unwrap_or(Timestamp::MAX)).date();
         let start = |date: Date| {
-            let midnight = date.to_zoned(self.zone.clone()).ok()?.timestamp().as_millisecond();
+            let midnight = date.to_zoned_datetime(self.zone.clone()).ok()?.timestamp().as_millisecond();
             Some(u64::try_from(midnight).unwrap_or(0))
         };
         let next = date.tomorrow().ok().and_then(start);

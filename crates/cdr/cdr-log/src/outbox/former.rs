@@ -97,7 +97,7 @@ pub(crate) struct Former(DB);
 impl Former {
     /// Opens the database and replays the journal. The journal is kept, since replay is idempotent.
     pub(crate) fn open(folder: &Path) -> Result<Self, Error> {
-        let mut settings = rocksdb::Options::default();
+        let mut settings = store_memory::portable_options();
         settings.create_if_missing(true);
         settings.create_missing_column_families(true);
         settings.set_keep_log_file_num(1);

@@ -239,7 +239,7 @@ fn asking_a_leader_for_its_quorum_never_makes_it_wait_for_itself() {
 
 /// Nothing behind an entry that is too long for a message would ever be committed: no change, no fencing, no takeover.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "replicates a row of 7 MB: make test-long"]
+#[ignore = "replicates a row of 7 MB"]
 async fn a_row_longer_than_a_message_reaches_every_node_and_stops_nothing() {
     const NUMBERS: u64 = 400_000;
     let fleet = Fleet::new(3, true).await;

@@ -168,7 +168,7 @@ async fn an_import_outlives_its_leader() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes a minute: cargo nextest run -p raft-store --release --run-ignored all -E 'test(million)' --no-capture"]
-async fn a_million_rates_on_three_nodes() {
+async fn figure_a_million_rates_on_three_nodes() {
     let fleet = Fleet::new(3, true).await;
     let rows = std::iter::once(vec![deck()]).chain(rates(1_000_000, "0.0100"));
     let importer = fleet.follower().await;

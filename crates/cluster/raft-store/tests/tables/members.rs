@@ -141,8 +141,8 @@ async fn a_node_without_a_cluster_reports_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "measures time: make test-long"]
-async fn a_node_alone_takes_changes_within_a_second_of_its_start() {
+#[ignore = "measures time"]
+async fn figure_a_node_alone_takes_changes_within_a_second_of_its_start() {
     let dir = tempfile::tempdir().unwrap();
     let fixture = Fixture::open(dir.path()).await.unwrap();
     fixture.apply(&account("first")).await.unwrap();

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "measures throughput: make test-long"]
-async fn small_changes_on_three_nodes_with_disks() {
+#[ignore = "measures throughput"]
+async fn figure_small_changes_on_three_nodes_with_disks() {
     let fleet = Fleet::new(3, true).await;
     let (made, deadline) = (Arc::new(AtomicU64::new(0)), Instant::now() + Duration::from_secs(6));
     let began = Instant::now();

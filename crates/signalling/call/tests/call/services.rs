@@ -87,6 +87,13 @@ fn end(mut world: World) -> World {
     world
 }
 
+/// Whether the optional libraries for G.729 and AMR are installed. If not, the test is reported as skipped.
+#[track_caller]
+fn has_licensed_codecs() -> bool {
+    let is_installed = |name| Codec::described(name, None).is_some_and(Codec::is_available);
+    testenv::has(["G729", "AMR", "AMR-WB"].into_iter().all(is_installed), "G.729 and AMR: scripts/install system")
+}
+
 #[test]
 fn legs_without_a_common_codec_are_transcoded() {
     let world = talking(["", TO_OPUS, ""], ["18 8 101", "111 101", "8"]);
@@ -98,6 +105,9 @@ fn legs_without_a_common_codec_are_transcoded() {
 
 #[test]
 fn licensed_codecs_are_converted_only_for_a_trunk_that_enables_them_and_survive_a_takeover() {
+    if !has_licensed_codecs() {
+        return;
+    }
     assert!(!call(world(["", TO_PCMU, TO_PCMU], ["18", "0", "0"].map(speaking))).agents[0].is_talking());
     let mut world = talking(["licensed_codecs = ['G.729']", "transcode = true", ""], ["18", "0", "8"]);
     assert_eq!(codecs(&world), Some([Codec::G729, Codec::Pcmu]));
@@ -110,6 +120,9 @@ fn licensed_codecs_are_converted_only_for_a_trunk_that_enables_them_and_survive_
 
 #[test]
 fn the_two_framings_of_amr_are_different_formats() {
+    if !has_licensed_codecs() {
+        return;
+    }
     let amr = "licensed_codecs = ['AMR']\ncodecs = ['AMR']\ntranscode = true";
     let aligned = "a=rtpmap:97 AMR/8000\r\na=fmtp:97 octet-align=1; mode-set=0,2\r\n";
     let caller = Script { more_sdp: aligned, ..speaking("97") };
@@ -388,6 +401,9 @@ fn recording_and_music_prefer_codecs_that_can_be_decoded() {
 
 #[test]
 fn licence_of_one_trunk_covers_its_ringback_and_both_recorded_channels() {
+    if !has_licensed_codecs() {
+        return;
+    }
     let licensed = "account = 'bravo'\nlicensed_codecs = ['G729']\ntranscode = true";
     let mut scripts = ["18"; 3].map(speaking);
     scripts[1].answers[0].after = SECOND * 3;

@@ -142,7 +142,7 @@ fn cost(traces: &Traces, calls: u64) -> u128 {
 #[test]
 #[ignore = "it measures; `cargo test --release -p trace what_traces_cost -- --ignored --nocapture`"]
 #[allow(clippy::print_stdout, reason = "what it measures is for whoever runs it")]
-fn what_traces_cost_a_call() {
+fn figure_what_traces_cost_a_call() {
     let none = crate::Options { messages: 0, ..crate::Options::default() };
     for (name, percent) in [("without", None), ("not chosen", Some(0)), ("chosen", Some(100))] {
         let queue = percent.map(|percent| Queue::new(options(percent)));

@@ -1,20 +1,25 @@
-//! Checks that released definitions never change, because nodes of other releases use them. The `call` crate includes
-//! this file too.
+//! Checks that released definitions never change, because nodes of other releases use them.
 
+use crate::ROOT;
+use crate::protobuf::{PROTOCOL, STORED, compile};
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto};
 use std::collections::BTreeSet;
 
-const PROTOCOL: &str = include_str!("../../../../proto/tandem/v1/released.txt");
-const STORED: &str = include_str!("../../../../proto/tandem/stored/v1/released.txt");
+#[test]
+fn released_inter_node_messages_are_unchanged() {
+    assert_unchanged(PROTOCOL);
+}
 
 #[test]
-fn nothing_that_was_released_has_changed() {
-    let files = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
-    let files: prost_types::FileDescriptorSet = prost::Message::decode(&files[..]).expect("valid descriptors");
-    let now: BTreeSet<String> = files.file.iter().flat_map(lines).collect();
-    let path = format!("proto/{}/released.txt", files.file[0].package().replace('.', "/"));
-    let released = if path.contains("stored") { STORED } else { PROTOCOL };
+fn released_stored_messages_are_unchanged() {
+    assert_unchanged(STORED);
+}
+
+fn assert_unchanged(folder: &str) {
+    let now: BTreeSet<String> = compile(folder).file.iter().flat_map(lines).collect();
+    let path = format!("proto/{folder}/released.txt");
+    let released = std::fs::read_to_string(format!("{ROOT}/{path}")).expect("the list is readable");
     let released: BTreeSet<String> = released.lines().filter(|line| !line.is_empty()).map(str::to_owned).collect();
     let lost: Vec<_> = released.difference(&now).collect();
     assert!(lost.is_empty(), "these are released and may not change or go; a change is v2:\n{lost:#?}");
