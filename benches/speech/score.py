@@ -1,6 +1,6 @@
 """Sends speech through a node between real user agents, and scores each direction with PESQ (ITU-T P.862).
 
-It needs numpy and pesq from PyPI, and a network namespace of its own, in which it drops packets. `make speech` provides
+It needs numpy and pesq from PyPI, and a network namespace of its own, in which it drops packets. `make bench SUITE=speech` provides
 both. It exits with 1 if a call fails, uses other codecs than intended, or scores below the minimum.
 """
 

@@ -7,7 +7,7 @@ use crate::partners::Size;
 use load::Report;
 use tests::cluster::Member;
 use tests::process::report;
-use tests::{Cdr, Cluster};
+use tests::{Cdr, Cluster, timing};
 
 /// The pauses that are allowed, at the median and at p99, in milliseconds.
 const GAPS: (u64, u64) = (1_500, 3_000);
@@ -181,10 +181,10 @@ impl Verdict {
             }
         }
         if size.exact {
-            assert!(self.dark_ms() <= DARK, "new calls failed for {} ms: {}", self.dark_ms(), why());
+            timing::target(self.dark_ms() <= DARK, &format!("new calls failed for {} ms", self.dark_ms()));
             let gap = heard.audio.as_ref().map(|audio| audio.moved_gap_ms).unwrap_or_default();
             let waits = matches!(fault, Fault::KillFollower | Fault::KillTwo);
-            assert!(!waits || (gap.p50 <= GAPS.0 && gap.p99 <= GAPS.1), "{gap:?}: {}", why());
+            timing::target(!waits || (gap.p50 <= GAPS.0 && gap.p99 <= GAPS.1), &format!("audio gaps in ms: {gap:?}"));
         }
     }
 }

@@ -159,6 +159,7 @@ fn calls_that_end_as_their_node_is_cut_off_are_charged_once() {
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn a_node_that_is_lost_with_its_disk_leaves_no_call_without_its_charge() {
     let lab = Lab::shared();
     let (mut cluster, pbx, _carrier) = wide(&lab);

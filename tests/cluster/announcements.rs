@@ -1,6 +1,6 @@
 //! Uploading audio files with the API and with `tandem apply`.
 
-use tests::{Cluster, Lab};
+use tests::Cluster;
 
 const TABLES: &str = "
 [[account]]
@@ -12,10 +12,7 @@ name = 'florist'
 currency = 'EUR'
 ";
 
-#[test]
-fn audio_is_converted_alike_by_command_and_api_and_stays_with_its_account() {
-    let lab = Lab::shared();
-    let cluster = Cluster::three_sites(&lab);
+pub(crate) fn audio_is_converted_alike_by_command_and_api_and_stays_with_its_account(cluster: &Cluster<'_>) {
     let follower = cluster.other_than(&cluster.leader().expect("a leader"));
     let sample = tests::audio_sample();
     let tables = format!("{TABLES}[[announcement]]\nname = 'welcome'\nfile = '{sample}'");

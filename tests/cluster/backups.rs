@@ -209,7 +209,7 @@ fn complete_backup_restores_waiting_texts_once() {
 }
 
 #[test]
-#[ignore = "a million rows, a minute or two: make cluster"]
+#[ignore = "a million rows, a minute or two"]
 fn a_million_rows_come_back() {
     let lab = Lab::shared();
     let deck_head = "[[deck]]\nname = \"many\"\ncurrency = \"EUR\"";

@@ -41,7 +41,7 @@ fn apply(lab: &Lab, node: &Node<'_>, rows: &str) {
 }
 
 #[test]
-#[ignore = "needs MinIO: make cluster"]
+#[ignore = "needs MinIO"]
 fn expired_and_erased_recordings_lose_all_versions_once_their_lock_ends() {
     with_minio("https", |minio| {
         let (lab, url) = (minio.lab, "https://acme.s3.test:9000/site");
@@ -71,7 +71,7 @@ fn expired_and_erased_recordings_lose_all_versions_once_their_lock_ends() {
 }
 
 #[test]
-#[ignore = "needs MinIO: make cluster"]
+#[ignore = "needs MinIO"]
 fn backup_in_a_locked_bucket_is_pruned_verified_and_restored() {
     with_minio("https", |minio| {
         let (lab, settings) = (minio.lab, minio.settings("https://acme.s3.test:9000"));
@@ -103,7 +103,7 @@ fn backup_in_a_locked_bucket_is_pruned_verified_and_restored() {
 }
 
 #[test]
-#[ignore = "needs MinIO: make cluster"]
+#[ignore = "needs MinIO"]
 fn session_tokens_are_renewed_in_the_tables_and_in_a_file_without_a_restart() {
     with_minio("http", |minio| {
         let (lab, url, [key, secret, token]) = (minio.lab, "http://s3.test:9000/acme", minio.assume_role());
@@ -136,7 +136,7 @@ fn session_tokens_are_renewed_in_the_tables_and_in_a_file_without_a_restart() {
 }
 
 #[test]
-#[ignore = "needs MinIO: make cluster"]
+#[ignore = "needs MinIO"]
 fn listings_and_deletions_go_beyond_one_page_and_a_server_is_no_bucket() {
     with_minio("http", |minio| {
         minio.create_bucket(true);

@@ -52,6 +52,7 @@ fn are_not_affected(cluster: &Cluster<'_>, pbx: &Agent, standing: &str, node: &s
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn calls_are_not_affected_by_the_death_of_the_leader() {
     let lab = Lab::shared();
     let (mut cluster, pbx, _carrier) = wide(&lab);
@@ -123,6 +124,7 @@ const DRAINED: usize = 10;
 const BACK: Duration = Duration::from_secs(15);
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn drained_calls_go_back_where_they_came_from_when_their_new_node_dies() {
     let lab = Lab::shared();
     let mut topology = local_cluster::bundled::three_sites().expect("valid");

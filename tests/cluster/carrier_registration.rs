@@ -96,6 +96,7 @@ fn a_dead_site_s_binding_is_replaced_and_the_last_site_registers_without_quorum(
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn an_isolated_site_leaves_the_registration_with_the_majority() {
     if !tests::has(Tool::Nft) {
         return;
@@ -127,6 +128,7 @@ fn an_isolated_site_leaves_the_registration_with_the_majority() {
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn another_site_registers_when_one_loses_its_route_to_the_carrier() {
     if !tests::has(Tool::Nft) {
         return;

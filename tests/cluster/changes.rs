@@ -55,15 +55,12 @@ fn sustained(cluster: &Cluster<'_>, during: Duration) -> f64 {
     rate
 }
 
-#[test]
-fn small_changes_at_all_nodes_at_once() {
-    let lab = Lab::shared();
-    let cluster = Cluster::three_sites(&lab);
-    sustained(&cluster, Duration::from_secs(1));
+pub(crate) fn small_changes_at_all_nodes_at_once(cluster: &Cluster<'_>) {
+    sustained(cluster, Duration::from_secs(1));
 }
 
 #[test]
-#[ignore = "a figure of a release build: make figures"]
+#[ignore = "a figure of a release build"]
 fn figure_five_hundred_small_changes_a_second() {
     let lab = Lab::alone();
     let cluster = Cluster::three_sites(&lab);

@@ -58,14 +58,14 @@ fn peak_memory_mb(node: &Node<'_>) -> u64 {
 }
 
 #[test]
-#[ignore = "a benchmark: make figures"]
+#[ignore = "a benchmark"]
 fn figure_closing_a_thousand_accounts_with_a_million_cdrs() {
     let count = std::env::var("CLOSING_CDRS").map_or(1_000_000, |count| count.parse().expect("a number"));
     let lab = Lab::shared();
     let mut node = Node::start(&lab, &Tables::usual(&lab).with(&accounts()));
     node.kill();
     // A node without a history loads its CDR files.
-    let month = (&Timestamp::now().to_zoned(TimeZone::UTC) - 2.months()).first_of_month().expect("a month");
+    let month = (&Timestamp::now().to_zoned_datetime(TimeZone::UTC) - 2.months()).first_of_month().expect("a month");
     let first = month.start_of_day().expect("a day").timestamp() + 24.hours();
     let cents =
         File::create(lab.path("data/cdr/month.csv")).and_then(|file| write_calls(file, first, count)).expect("written");

@@ -149,12 +149,13 @@ fn spend(cents: i64, cut_off: Duration) {
 }
 
 #[test]
+#[ignore = "a load test"]
 fn ten_units_are_spent_once_by_300_calls_over_three_nodes_of_which_one_dies_and_one_is_cut_off() {
     spend(3, Duration::ZERO);
 }
 
 #[test]
-#[ignore = "three minutes: make cluster"]
+#[ignore = "three minutes"]
 fn ten_units_are_spent_once_while_a_node_is_cut_off_for_a_minute() {
     spend(2, Duration::from_secs(60));
 }
@@ -231,7 +232,7 @@ fn caller_and_forwarder_are_each_charged_once_although_a_node_dies() {
 
 /// Three rounds of calls of an account that has money for all of them.
 #[test]
-#[ignore = "a figure: make figures"]
+#[ignore = "a figure"]
 fn figure_ninety_five_of_a_hundred_paid_calls_ask_no_other_node() {
     let lab = Lab::shared();
     let cluster = Cluster::serving(&lab);

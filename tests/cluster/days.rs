@@ -139,6 +139,7 @@ fn measure(cluster: &mut Cluster<'_>, lab: &Lab) {
 }
 
 #[test]
+#[ignore = "a load test"]
 fn changes_payments_drains_and_questions_of_an_ordinary_day() {
     let lab = Lab::shared();
     let (mut cluster, pbx, carrier) = wide(&lab);

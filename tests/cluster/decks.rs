@@ -52,10 +52,7 @@ fn exported(node: &tests::cluster::Member, deck: &str) -> Vec<serde_json::Value>
     rates
 }
 
-#[test]
-fn an_exported_deck_imports_back_unchanged() {
-    let lab = Lab::shared();
-    let cluster = Cluster::three_sites(&lab);
+pub(crate) fn an_exported_deck_imports_back_unchanged(lab: &Lab, cluster: &Cluster<'_>) {
     let node = &cluster.members()[0];
     node.put_tables(TABLES).expect("the tables are valid");
     let original = exported(node, "acme");
@@ -85,7 +82,7 @@ fn sheet(vendor: u64, prefixes: u64) -> String {
 }
 
 #[test]
-#[ignore = "a measurement that takes minutes; part of `make figures`"]
+#[ignore = "a measurement that takes minutes"]
 fn figure_a_sell_deck_is_derived_from_twenty_vendors_of_200_000_prefixes() {
     const TARGET: Duration = Duration::from_secs(30);
     let lab = Lab::alone();

@@ -193,6 +193,7 @@ fn a_request_that_comes_before_its_call_is_back_is_not_refused() {
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn a_call_that_was_taken_over_is_found_when_its_shard_has_moved_on() {
     let lab = Lab::shared();
     let mut cluster = Cluster::serving(&lab);
@@ -256,7 +257,8 @@ fn assert_little([right, wrong]: [Duration; 2], method: &str, count: usize) {
 }
 
 #[test]
-fn another_node_in_between_adds_at_most_two_milliseconds() {
+#[ignore = "a measurement"]
+fn figure_another_node_in_between_adds_at_most_two_milliseconds() {
     let lab = Lab::alone();
     let cluster = Cluster::serving(&lab);
     let (pbx, carrier) = (Agent::bind(&lab, PBX, 5060), Agent::bind(&lab, ALPHA, CARRIER_PORT));

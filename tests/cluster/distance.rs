@@ -97,6 +97,7 @@ fn calls_pass(cluster: &Cluster<'_>, pbx: &Agent, carrier: &Agent, phone: &Agent
 }
 
 #[test]
+#[ignore = "a load test"]
 fn three_sites_that_are_far_apart_are_one_switch() {
     if !tests::has(Tool::Nft) {
         return;
@@ -136,6 +137,7 @@ fn three_sites_that_are_far_apart_are_one_switch() {
 }
 
 #[test]
+#[ignore = "a load test"]
 fn a_leader_that_is_far_from_its_quorum_gets_a_longer_lease() {
     if !tests::has(Tool::Nft) {
         return;

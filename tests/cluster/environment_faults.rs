@@ -23,6 +23,7 @@ const CALLS: usize = 6;
 const PRICE: (f64, f64) = (0.0107, 0.6173);
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn a_site_dies_while_another_is_drained_and_its_calls_go_on_and_are_known_to_have_no_copy() {
     let lab = Lab::shared();
     let (mut cluster, pbx, _carrier) = wide(&lab);

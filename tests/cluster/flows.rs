@@ -44,6 +44,7 @@ fn drain(cluster: &Cluster<'_>, more: &[&str]) -> (Option<i32>, String) {
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn calls_of_phones_behind_nat_survive_a_drain_and_a_restart() {
     let lab = Lab::shared();
     let mut cluster = Cluster::serving(&lab);
@@ -96,6 +97,7 @@ fn a_call_that_is_placed_during_a_restart_reaches_a_phone_behind_nat_when_its_no
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn a_pbx_that_is_known_by_its_address_gets_its_bye_over_its_next_connection() {
     let lab = Lab::shared();
     let mut cluster = Cluster::serving(&lab);
@@ -169,6 +171,7 @@ fn the_answer_reaches_a_tcp_caller_whose_node_has_stopped() {
 
 /// The calls are at the lost node, or only the phones' flows are.
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn phones_behind_nat_are_found_at_any_node_after_the_loss_of_theirs() {
     for ingress in [EDGE, OTHERS[0]] {
         let lab = Lab::shared();

@@ -120,7 +120,7 @@ fn calls_go_on(lab: &Lab, rates: u32, before: Duration) {
 }
 
 #[test]
-#[ignore = "a figure of a release build: make figures"]
+#[ignore = "a figure of a release build"]
 fn figure_a_million_rates_while_calls_are_made() {
     calls_go_on(&Lab::alone(), RATES, BEFORE);
 }

@@ -101,6 +101,7 @@ fn a_paused_node_forwards_nothing_after_its_lease_and_discards_its_backlog() {
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn a_fenced_node_forwards_nothing_in_the_kernel() {
     with_call(|cluster, _| {
         let links =

@@ -128,6 +128,7 @@ fn ten_channels_allow_exactly_ten_of_sixty_calls_over_three_nodes() {
 /// Two of three nodes die: the last one refuses no call for that while it finds out, goes on with its even part of the ten channels at least,
 /// and what it has spent counts when the others are back.
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn a_node_that_is_left_alone_has_its_share_of_the_channels() {
     let lab = Lab::shared();
     let mut cluster = Cluster::serving(&lab);
@@ -184,7 +185,7 @@ fn the_channels_of_an_account_are_shared_by_its_trunks_over_three_nodes() {
 }
 
 #[test]
-#[ignore = "a hundred rounds: make cluster"]
+#[ignore = "a hundred rounds"]
 fn ten_channels_allow_exactly_ten_of_sixty_calls_a_hundred_times() {
     hold(100, 10);
 }

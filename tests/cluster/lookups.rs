@@ -134,6 +134,7 @@ fn enum_server_is_right_wrong_slow_and_back() {
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn pending_lookup_and_expected_callback_survive_their_node() {
     let lab = Lab::shared();
     let (mut cluster, server) = (Cluster::three_sites(&lab), Server::sip(&lab));

@@ -62,6 +62,7 @@ mod rows;
 mod rpc;
 mod runbooks;
 mod secrets;
+mod shared_cluster;
 mod sign_in;
 mod siprec;
 mod sites;

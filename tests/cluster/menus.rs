@@ -161,6 +161,7 @@ fn a_call_through_a_menu_is_rounded_once_when_it_is_charged_and_when_it_is_rerat
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn a_menu_keeps_its_digits_and_a_group_rings_again_when_their_node_is_killed() {
     let lab = Lab::shared();
     let mut cluster = Cluster::three_sites(&lab);

@@ -191,6 +191,7 @@ fn assert_unharmed(bystander: Generator) {
 }
 
 #[test]
+#[ignore = "a load test"]
 fn a_flooding_trunk_is_rejected_but_other_trunks_and_emergency_calls_are_not() {
     let lab = Lab::alone();
     let trial = Trial::start(&lab, "");
@@ -214,7 +215,7 @@ fn a_flooding_trunk_is_rejected_but_other_trunks_and_emergency_calls_are_not() {
 }
 
 #[test]
-#[ignore = "takes four minutes: make figures"]
+#[ignore = "takes four minutes"]
 fn figure_throughput_at_two_five_and_ten_times_the_peak() {
     let (lab, time) = (Lab::alone(), Duration::from_secs(5));
     let trial = Trial::start(&lab, "");
@@ -236,7 +237,7 @@ fn figure_throughput_at_two_five_and_ten_times_the_peak() {
 }
 
 #[test]
-#[ignore = "needs a release build: make figures"]
+#[ignore = "needs a release build"]
 fn figure_a_flood_above_the_rate_limit_of_its_address_is_rejected_and_not_dropped() {
     let lab = Lab::alone();
     let trial = Trial::start(&lab, "");
@@ -245,12 +246,13 @@ fn figure_a_flood_above_the_rate_limit_of_its_address_is_rejected_and_not_droppe
 }
 
 #[test]
+#[ignore = "a load test"]
 fn an_overloaded_node_is_not_fenced() {
     flood_the_leader(Duration::from_secs(4));
 }
 
 #[test]
-#[ignore = "loads the whole machine: make figures"]
+#[ignore = "loads the whole machine"]
 fn figure_an_overloaded_node_is_not_fenced() {
     flood_the_leader(Duration::from_secs(15));
 }

@@ -88,6 +88,7 @@ fn is_called_through_all(cluster: &Cluster<'_>, pbx: &Agent, phone: &Agent) {
 
 /// The node gave its shards away earlier, and no other node is up to give it new ones.
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn a_phone_registers_at_a_node_that_starts_when_all_others_are_gone_and_is_called_there() {
     let lab = Lab::shared();
     let mut cluster = Cluster::serving(&lab);
@@ -142,11 +143,13 @@ fn a_phone_is_called_through_every_site_and_outlives_the_node_that_keeps_and_rea
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn a_phone_is_called_through_every_site_and_outlives_the_node_that_only_keeps_it() {
     outlives(false);
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn a_node_that_is_started_again_at_once_has_its_registrations_back() {
     let lab = Lab::shared();
     let mut cluster = Cluster::serving(&lab);
@@ -165,6 +168,7 @@ fn a_node_that_is_started_again_at_once_has_its_registrations_back() {
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn registration_made_during_a_link_cut_survives_its_owner() {
     if !tests::has(Tool::Nft) {
         return;
@@ -207,6 +211,7 @@ fn is_called(number: &str, pbx: &Agent, phone: &Agent, cluster: &Cluster<'_>, no
 
 /// Both nodes that kept its registration are gone.
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn a_site_that_is_left_alone_calls_the_phones_that_had_registered_there() {
     let lab = Lab::shared();
     let mut cluster = Cluster::serving(&lab);
@@ -247,6 +252,7 @@ fn who_registers_at_a_site_that_is_cut_off_is_called_from_the_others_once_it_is_
 
 /// Of six lines some are kept by none of the two.
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn two_nodes_that_are_left_alone_call_the_phones_of_each_other() {
     let lab = Lab::shared();
     let mut cluster = Cluster::five_nodes(&lab);
@@ -273,7 +279,7 @@ const HANDS: u8 = 4;
 
 /// No phone registers again here, so the survivors must already have the registrations or get them from each other.
 #[test]
-#[ignore = "a figure: make figures"]
+#[ignore = "a figure"]
 fn figure_twenty_thousand_registrations_outlive_their_node() {
     let lab = Lab::shared();
     let mut cluster = Cluster::serving(&lab);

@@ -48,7 +48,7 @@ fn submit(url: &str, form: &[(&str, &str)]) -> (u16, String) {
 }
 
 fn run(command: &mut Command) -> String {
-    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}; run scripts/install"));
+    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}; run scripts/install system"));
     let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert!(output.status.success(), "{command:?}: {printed}");
     printed

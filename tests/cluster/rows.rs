@@ -182,6 +182,7 @@ fn two_customers_both_have_a_reception() {
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn call_of_a_user_in_a_domain_is_taken_over() {
     let lab = Lab::shared();
     let mut cluster = Cluster::serving(&lab);
@@ -227,7 +228,7 @@ fn paced(count: u32, interval: Duration, work: impl Fn(u32)) -> Vec<Duration> {
 }
 
 #[test]
-#[ignore = "a figure of a release build: make figures"]
+#[ignore = "a figure of a release build"]
 fn figure_rows_among_a_million_numbers() {
     let lab = Lab::alone();
     let cluster = Cluster::serving(&lab);

@@ -125,6 +125,7 @@ fn most_nodes_are_lost_for_good_and_the_one_that_is_left_goes_on_with_all_it_has
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn all_nodes_lose_their_tables_and_have_those_of_last_night_back() {
     let lab = Lab::shared();
     let (mut cluster, pbx, _carrier) = wide(&lab);
@@ -184,6 +185,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn machines_are_put_back_to_images_and_go_on_from_the_newest() {
     let lab = Lab::shared();
     let (mut cluster, pbx, _carrier) = wide(&lab);

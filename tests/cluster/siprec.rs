@@ -211,6 +211,7 @@ fn a_recorder_receives_each_leg_as_one_stream_through_hold_pause_and_transfer() 
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn an_encrypted_recording_session_continues_when_its_site_is_killed() {
     let lab = Lab::shared();
     let (recorder, mut cluster) = (Recorder::start(&lab), Cluster::three_sites(&lab));
@@ -246,7 +247,7 @@ fn an_encrypted_recording_session_continues_when_its_site_is_killed() {
 }
 
 #[test]
-#[ignore = "waits for a gateway to be tried again: make cluster"]
+#[ignore = "waits for a gateway to be tried again"]
 fn a_recorder_that_is_down_is_counted_and_joins_the_call_when_it_returns() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &tables(&lab, ""));

@@ -195,6 +195,7 @@ fn without_the_package_its_files_are_put_in_place_by_hand() {
 /// Two sites become three, then two again, with a witness, without which the one that has the vote must not die. It dies, and one is left. The
 /// witness is the machine of the node that went, under another name: as one whose key was out.
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn sites_come_and_go_and_beside_a_witness_either_of_two_may_die() {
     let lab = Lab::shared();
     let [installing, sites] = ["deploy/install-manually.md", "operate/sites.md"].map(Page::read);
@@ -316,6 +317,7 @@ fn certificates_and_then_their_authority_are_renewed() {
 
 /// The certificates of all nodes have ended, which shows when connections break. One node has a new one by then, and does not know the others.
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn all_certificates_end_at_once_and_calls_go_on_until_the_last_node_has_its_new_one() {
     if !tests::has(Tool::Nft) {
         return;

@@ -131,6 +131,7 @@ fn baresip_leaves_one_message_while_its_site_is_killed() {
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn message_left_without_a_quorum_is_delivered_after_its_node_has_crashed() {
     let lab = Lab::shared();
     let mut cluster = three_sites(&lab, "");

@@ -85,7 +85,7 @@ fn curl(lab: &Lab, jar: &str, url: &str, arguments: &[&str]) -> Fetched {
 }
 
 #[test]
-#[ignore = "needs oidc-provider: make console"]
+#[ignore = "needs oidc-provider"]
 fn single_sign_on_works_across_nodes() {
     if !tests::has(Tool::WebPeers) {
         return;
@@ -180,7 +180,7 @@ fn start_nginx(lab: &Lab, node: &mut Node<'_>) -> Process {
 }
 
 #[test]
-#[ignore = "needs nginx and oidc-provider: make console"]
+#[ignore = "needs nginx and oidc-provider"]
 fn console_portal_and_api_work_behind_nginx() {
     if !tests::has(Tool::WebPeers) || !tests::has(Tool::Chromium) {
         return;

@@ -31,7 +31,7 @@ fn main_tasks_are_done_in_a_browser() {
 }
 
 #[test]
-#[ignore = "takes minutes and a whole core: make console"]
+#[ignore = "takes minutes and a whole core"]
 fn daily_tasks_are_done_in_a_browser() {
     perform(&std::env::var("TASKS").unwrap_or_default());
 }

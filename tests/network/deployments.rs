@@ -39,7 +39,7 @@ fn swap(text: &str, pairs: &[(&str, &str)]) -> String {
 }
 
 #[test]
-#[ignore = "takes half a minute: make network"]
+#[ignore = "takes half a minute"]
 fn nodes_and_a_witness_behind_cloud_nat() {
     if !tests::has(Tool::Namespaces) {
         return;
@@ -70,7 +70,7 @@ fn nodes_and_a_witness_behind_cloud_nat() {
 }
 
 #[test]
-#[ignore = "takes a minute: make network"]
+#[ignore = "takes a minute"]
 fn two_data_centres_without_a_witness() {
     if !tests::has(Tool::Namespaces) {
         return;
@@ -115,7 +115,7 @@ fn two_data_centres_without_a_witness() {
 }
 
 #[test]
-#[ignore = "takes a minute: make network"]
+#[ignore = "takes a minute"]
 fn floating_address_with_keepalived() {
     if !tests::has(Tool::Namespaces) || !tests::has(Tool::Keepalived) {
         return;
@@ -191,7 +191,7 @@ fn floating_address_with_keepalived() {
 }
 
 #[test]
-#[ignore = "takes a minute: make network"]
+#[ignore = "takes a minute"]
 fn baresip_finds_the_next_site_by_dns_srv() {
     if !tests::has(Tool::Namespaces) || !tests::has(Tool::Nsd) {
         return;

@@ -174,7 +174,7 @@ fn under_traffic(lab: &Lab, partners: &Host, cluster: &VecDeque<Machine>, work: 
 }
 
 #[test]
-#[ignore = "takes three minutes: make network"]
+#[ignore = "takes three minutes"]
 fn data_outlives_two_replacements_of_every_machine_and_a_restore() {
     if !tests::has(Tool::Namespaces) {
         return;

@@ -70,7 +70,7 @@ fn calls_behind_nat_survive_a_drain_a_partition_and_a_dead_site() {
 
 /// Every kind of peer in every failure, each failure on a cluster of its own. Prints the table of the manual.
 #[test]
-#[ignore = "takes several minutes on two cores: make network"]
+#[ignore = "takes several minutes on two cores"]
 fn failover_matrix() {
     if !tests::has(Tool::Namespaces) {
         return;

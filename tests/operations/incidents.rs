@@ -1,5 +1,6 @@
 //! A night on call: incidents at single customers and carriers happen together on three nodes, watched in real time by
-//! a Prometheus with the rules of `deploy/`. Prints what was reported and how soon. `make incidents` runs it.
+//! a Prometheus with the rules of `deploy/`. Prints what was reported and how soon. `make test-long SUITE=operations`
+//! runs it.
 //!
 //! `TANDEM_SPEED=4` runs Prometheus and the calls four times as fast. The times of alerts are then scaled back, which
 //! overstates those that wait for a SIP timeout.
@@ -227,7 +228,7 @@ fn assert_none_fired(prometheus: &Prometheus<'_>, labels: &str) {
 }
 
 #[test]
-#[ignore = "takes six minutes; run by `make incidents`"]
+#[ignore = "takes six minutes"]
 fn every_incident_of_a_night_is_reported() {
     assert!([Tool::Prometheus, Tool::Nsd, Tool::Mount].into_iter().all(tests::has));
     let (lab, findings) = (Lab::beside(), Findings::default());

@@ -55,6 +55,7 @@ fn of_trunk(cluster: &Cluster<'_>, metric: &str, trunk: &str) -> f64 {
 }
 
 #[test]
+#[ignore = "waits for alerts to fire"]
 fn each_fault_fires_its_alert_and_every_panel_shows_something() {
     if !tests::has(Tool::Prometheus) {
         return;

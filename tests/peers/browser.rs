@@ -142,6 +142,7 @@ fn it_plays_early_media_and_takes_the_answer_of_another_fork() {
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn a_call_without_keys_ends_and_reports_why() {
     if !tests::has(Tool::Chromium) {
         return;

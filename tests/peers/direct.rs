@@ -19,12 +19,14 @@ fn scenarios_agree(caller: &str, callee: &str) {
 }
 
 #[test]
+#[ignore = "tests the peers without a node"]
 fn an_ordinary_call() {
     let lab = Lab::shared();
     agree(&lab, Sipp::new(&lab, CALLER, "caller"), Sipp::new(&lab, GATEWAY, "callee").set("ring", "50"));
 }
 
 #[test]
+#[ignore = "tests the peers without a node"]
 fn an_ordinary_call_over_tcp() {
     let lab = Lab::shared();
     let callee = Sipp::new(&lab, GATEWAY, "callee_load").args(&["-t", "t1"]);
@@ -32,6 +34,7 @@ fn an_ordinary_call_over_tcp() {
 }
 
 #[test]
+#[ignore = "tests the peers without a node"]
 fn the_callee_hangs_up() {
     let lab = Lab::shared();
     let callee = Sipp::new(&lab, GATEWAY, "callee_hangs_up").set("talk", "100");
@@ -39,6 +42,7 @@ fn the_callee_hangs_up() {
 }
 
 #[test]
+#[ignore = "tests the peers without a node"]
 fn a_refusal() {
     let lab = Lab::shared();
     let callee = Sipp::new(&lab, GATEWAY, "callee_refuses").set("answer", "486 Busy Here");
@@ -46,6 +50,7 @@ fn a_refusal() {
 }
 
 #[test]
+#[ignore = "tests the peers without a node"]
 fn every_other_pair() {
     let pairs = [
         ("caller_cancels", "callee_cancelled"),
@@ -65,6 +70,7 @@ fn every_other_pair() {
 }
 
 #[test]
+#[ignore = "tests the peers without a node"]
 fn the_phones_hear_each_other_sample_by_sample() {
     let lab = Lab::shared();
     let seen = pjsua::play(&lab, None, "talk", &[]);
@@ -74,6 +80,7 @@ fn the_phones_hear_each_other_sample_by_sample() {
 }
 
 #[test]
+#[ignore = "tests the peers without a node"]
 fn a_call_over_a_network_that_loses_and_doubles() {
     let lab = Lab::shared();
     let impairments = Impairments { lost: 15, doubled: 15, late: 0, late_to_target: true };

@@ -143,6 +143,7 @@ fn truncated_and_mutated_messages_do_not_end_the_node() {
 }
 
 #[test]
+#[ignore = "a load test"]
 fn a_flood_from_one_source_does_not_harm_another() {
     let lab = Lab::alone();
     let flooder = format!(

@@ -33,13 +33,14 @@ fn carry(seconds: usize) {
 }
 
 #[test]
+#[ignore = "a load test"]
 fn ten_seconds_of_it() {
     carry(10);
 }
 
-/// `make load`: the acceptance test of a release build.
+/// `make test-long SUITE=peers`: the acceptance test of a release build.
 #[test]
-#[ignore = "takes a minute and wants a release build: make load"]
+#[ignore = "takes a minute and wants a release build"]
 fn sixty_seconds_of_it() {
     carry(60);
 }

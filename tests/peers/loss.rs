@@ -65,6 +65,7 @@ fn messages_from_the_caller_that_overtake_each_other() {
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn messages_from_the_callee_that_overtake_each_other() {
     let lab = Lab::shared();
     let tables = Tables::default()

@@ -1,4 +1,4 @@
-//! SIPREC against a third-party recorder: Kamailio with rtpengine (`make siprec`).
+//! SIPREC against a third-party recorder: Kamailio with rtpengine (`make test-long SUITE=peers`).
 
 use std::collections::BTreeMap;
 use std::net::UdpSocket;
@@ -60,7 +60,7 @@ fn participants(document: &str) -> String {
 }
 
 #[test]
-#[ignore = "needs Kamailio and rtpengine: make siprec"]
+#[ignore = "needs Kamailio and rtpengine"]
 fn kamailio_with_rtpengine_records_a_call_whose_site_is_killed() {
     if !has(Tool::Tshark) {
         return;

@@ -69,6 +69,7 @@ fn survives(end: impl Fn(&mut Node<'_>)) {
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn a_node_whose_disk_is_full_takes_no_calls_and_charges_none_too_much_when_it_ends() {
     survives(|node| {
         node.terminate();

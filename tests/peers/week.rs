@@ -1,4 +1,4 @@
-//! Calls left on hold by third-party phones: `make week`.
+//! Calls left on hold by third-party phones: `make test-long SUITE=peers`.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ const SPEECH_S: usize = 700;
 const WAIT: Duration = Duration::from_secs(20);
 
 #[test]
-#[ignore = "ten minutes: make week"]
+#[ignore = "ten minutes"]
 fn pjsua2_takes_a_call_back_after_ten_minutes() {
     let lab = Lab::beside();
     let tables = Tables::default().account("acme", "retail").with("[[plan]]\nname = \"retail\"\norder = \"priority\"");
@@ -32,7 +32,7 @@ fn pjsua2_takes_a_call_back_after_ten_minutes() {
 
 /// It dials as people in London do, is on hold for ten minutes, comes back with another address, and is transferred.
 #[test]
-#[ignore = "ten minutes: make week"]
+#[ignore = "ten minutes"]
 fn linphone_hears_every_peer_on_a_long_day() {
     if !tests::has(Tool::World) || !tests::has(Tool::Linphone) {
         return;
@@ -45,7 +45,7 @@ fn linphone_hears_every_peer_on_a_long_day() {
 }
 
 #[test]
-#[ignore = "ten minutes: make week"]
+#[ignore = "ten minutes"]
 fn baresip_takes_a_call_back_after_ten_minutes() {
     let lab = Lab::beside();
     let node = Node::start(&lab, &Tables::usual(&lab));

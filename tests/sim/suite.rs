@@ -8,6 +8,11 @@ use std::io;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitCode, Stdio};
 
+/// Names an optimised build of this program, which then plays all fixed seeds. `make test-system` sets it.
+const OPTIMISED_BUILD: &str = "TANDEM_SIM_BIN";
+/// The seeds and plans that an unoptimised build plays.
+const QUICK_RUNS: [(u64, Option<&str>); 4] =
+    [(7, None), (8, None), (1, Some("kill-leader")), (1, Some("isolate-one-site"))];
 /// The default seeds, unless SEEDS gives a count from the first one, or a range.
 pub(crate) const SEEDS: std::ops::Range<u64> = 6..11;
 /// The seeds for disk scenarios. The second has five nodes. In the third, a node that refetches its log passes an entry
@@ -46,7 +51,23 @@ pub(crate) struct RunResult {
 
 /// Runs what the arguments ask for.
 pub(crate) fn run() -> ExitCode {
-    let arguments = Arguments::from_args();
+    let trials = if std::env::var_os(OPTIMISED_BUILD).is_some() { all_trials() } else { quick_trials() };
+    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+}
+
+fn quick_trials() -> Vec<Trial> {
+    let mut trials = Vec::from(QUICK_RUNS.map(|(seed, plan)| {
+        Trial::test(format!("seed_{seed}_{}", plan.unwrap_or("random-faults").replace('-', "_")), move || {
+            good(seed, plan)
+        })
+    }));
+    trials.push(Trial::test("tree_is_that_of_the_executable", || {
+        ran(&["--seed", "1", "--tree"].map(str::to_owned)).map(|run| crate::tree::assert_same(&run.output))
+    }));
+    trials
+}
+
+fn all_trials() -> Vec<Trial> {
     let mut trials: Vec<Trial> =
         testkit::seeds(SEEDS).map(|seed| Trial::test(format!("seed_{seed}"), move || good(seed, None))).collect();
     trials.extend(
@@ -59,13 +80,10 @@ pub(crate) fn run() -> ExitCode {
         trials.push(Trial::test(format!("scenario_{plan}"), move || good(SCENARIO, Some(plan))));
     }
     trials.push(Trial::test("the_same_seed_goes_the_same_way", the_same));
-    trials.push(Trial::test("tree_is_that_of_the_executable", || {
-        ran(&["--seed", "1", "--tree"].map(str::to_owned)).map(|run| crate::tree::assert_same(&run.output))
-    }));
     trials.extend(FLAWS.map(|(flaw, shows, plan, seed)| {
         Trial::test(format!("{}_is_found", flaw.replace('-', "_")), move || is_found(flaw, shows, plan, seed))
     }));
-    libtest_mimic::run(&arguments, trials).exit_code()
+    trials
 }
 
 pub(crate) fn words(seed: u64, plan: Option<&str>, flaw: Option<&str>) -> Vec<String> {
@@ -82,9 +100,13 @@ fn ran(words: &[String]) -> Result<RunResult, Failed> {
 
 /// A run begins, in a process of its own.
 pub(crate) fn start(words: &[String]) -> io::Result<Child> {
-    // Its time is simulated: it takes what the processes of other tests leave, and comes to the same.
+    // Its time is simulated, so among the system tests it takes only the CPU time that they leave.
+    let (niceness, program) = match std::env::var_os(OPTIMISED_BUILD) {
+        Some(program) => ("19", program.into()),
+        None => ("0", std::env::current_exe()?),
+    };
     let mut command = Command::new("nice");
-    command.args(["-n", "19"]).arg(std::env::current_exe()?).args(words).arg("--quiet").env("GLIBC_TUNABLES", MALLOC);
+    command.args(["-n", niceness]).arg(program).args(words).arg("--quiet").env("GLIBC_TUNABLES", MALLOC);
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()
 }
 

@@ -170,7 +170,7 @@ fn postgres_conforms() {
 }
 
 #[test]
-#[ignore = "needs the ClickHouse engine: make sinks"]
+#[ignore = "needs the ClickHouse engine"]
 fn clickhouse_conforms() {
     if tests::has(Tool::SinkPeers) {
         let lab = Lab::shared();

@@ -82,7 +82,7 @@ fn postgres_stores_each_row_once_migrates_its_table_and_verifies_tls() {
 }
 
 #[test]
-#[ignore = "needs the ClickHouse engine: make sinks"]
+#[ignore = "needs the ClickHouse engine"]
 fn clickhouse_stores_each_row_once_and_migrates_its_table() {
     if tests::has(Tool::SinkPeers) {
         let lab = Lab::shared();
@@ -92,7 +92,7 @@ fn clickhouse_stores_each_row_once_and_migrates_its_table() {
 }
 
 #[test]
-#[ignore = "needs the ClickHouse engine: make sinks"]
+#[ignore = "needs the ClickHouse engine"]
 fn clickhouse_gets_the_settings_of_its_url_and_keeps_its_totals_despite_a_failing_view() {
     if !tests::has(Tool::SinkPeers) {
         return;
@@ -127,7 +127,7 @@ fn http_batches_are_signed_and_only_refused_rows_are_rejected() {
 }
 
 #[test]
-#[ignore = "needs librdkafka and the feature `kafka`: make sinks"]
+#[ignore = "needs librdkafka and the feature `kafka`"]
 fn kafka_consumers_read_every_row() {
     if !tests::has(Tool::SinkPeers) {
         return;

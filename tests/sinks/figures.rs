@@ -77,7 +77,7 @@ fn configure_records(member: &Member, line: &str) {
 }
 
 #[test]
-#[ignore = "a measurement: make figures"]
+#[ignore = "a measurement"]
 fn figure_cpu_per_call_of_the_history() {
     let labs = [Lab::alone(), Lab::beside()];
     // Also drops the tests' short `file_seconds`, which would make writes more frequent than by default.
@@ -127,7 +127,7 @@ fn catch_up(node: &Node<'_>, sink: &str, server: u32, backlog: u64) -> bool {
 }
 
 #[test]
-#[ignore = "a measurement: make figures"]
+#[ignore = "a measurement"]
 fn figure_rows_per_second_of_each_sink() {
     if !tests::has(Tool::Postgres) || !tests::has(Tool::SinkPeers) {
         return;

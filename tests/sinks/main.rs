@@ -1,4 +1,4 @@
-//! CDR sinks and stores against servers that the tests start. `make sinks` runs the ignored tests.
+//! CDR sinks and stores against servers that the tests start. `make test-long SUITE=sinks` runs the ignored tests.
 
 mod carrier;
 mod conformance;

@@ -273,7 +273,7 @@ fn every_cdr_arrives_once_despite_a_crash_a_database_outage_and_a_lost_disk() {
 }
 
 #[test]
-#[ignore = "takes minutes: make sinks"]
+#[ignore = "takes minutes"]
 fn all_four_sinks_and_the_invoices_are_complete_after_an_outage_of_minutes() {
     if tests::has(Tool::Postgres) && tests::has(Tool::SinkPeers) {
         survive(Trial { outage: Duration::from_secs(150), pace: Duration::from_secs(2), is_full: true });

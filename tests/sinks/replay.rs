@@ -95,7 +95,7 @@ fn replay_keeps_its_rows_through_an_outage_and_masks_old_numbers() {
 }
 
 #[test]
-#[ignore = "needs librdkafka and the feature `kafka`: make sinks"]
+#[ignore = "needs librdkafka and the feature `kafka`"]
 fn kafka_sasl_delivers_with_each_mechanism_and_reports_a_wrong_password() {
     if !tests::has(Tool::SinkPeers) {
         return;

@@ -62,7 +62,7 @@ fn late_mean(samples: &[f64]) -> f64 {
 }
 
 #[test]
-#[ignore = "takes an hour; run by `make soak`"]
+#[ignore = "takes an hour"]
 fn memory_and_descriptors_level_off() {
     let minutes: u32 = std::env::var("SOAK_MINUTES").map_or(60, |text| text.parse().expect("whole minutes"));
     let lab = Lab::alone();

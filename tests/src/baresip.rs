@@ -239,7 +239,7 @@ fn netstring(bytes: &[u8]) -> Option<(&[u8], usize)> {
 /// Without a player it decodes each packet as it comes, and `sndfile` writes it down at once.
 fn config(address: &str, dir: &Path) -> String {
     let modules = MODULES.into_iter().find(|folder| Path::new(folder).is_dir());
-    let modules = modules.unwrap_or_else(|| panic!("baresip is missing: run scripts/install first"));
+    let modules = modules.unwrap_or_else(|| panic!("baresip is missing: run scripts/install system"));
     let dir = dir.display();
     format!(
         "sip_listen {address}:{PORT}\nnet_interface {address}\ncall_max_calls 1\nrtp_ports 10000-19999\n\

@@ -9,7 +9,7 @@ use crate::cluster::Links;
 use crate::{Volume, browser, network, page, pjsua};
 
 /// The parts of `scripts/install` that bring what the usual tests need.
-const USUAL: &str = "test deploy";
+const USUAL: &str = "system";
 
 /// Something that is installed, or is not.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -84,11 +84,7 @@ impl Tool {
 
     /// The parts of `scripts/install` that bring it.
     fn parts(self) -> &'static str {
-        if self == Self::Linphone {
-            "week"
-        } else if self == Self::WebPeers {
-            "test console"
-        } else if matches!(self, Self::Keepalived | Self::Nsd) {
+        if matches!(self, Self::Keepalived | Self::Nsd) {
             "network"
         } else if self == Self::SinkPeers {
             "sinks"

@@ -290,8 +290,8 @@ pub fn finals(rows: &[Cdr]) -> HashMap<&str, &Cdr> {
     finals
 }
 
-/// A node's configuration, with the kernel fast path if `TANDEM_TEST_KERNEL` is set, as by `make kernel`. The value
-/// `shared` adds shared sockets.
+/// A node's configuration, with the kernel fast path if `TANDEM_TEST_KERNEL` is set, as by the long suite `kernel`.
+/// The value `shared` adds shared sockets.
 pub(crate) fn on_chosen_path(config: String) -> String {
     let Some(path) = std::env::var_os("TANDEM_TEST_KERNEL").filter(|_| !config.contains("kernel = ")) else {
         return config;

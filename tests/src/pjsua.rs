@@ -150,6 +150,6 @@ pub fn folder() -> PathBuf {
 
 fn python() -> PathBuf {
     let python = folder().join("bin/python");
-    assert!(python.exists(), "{} is missing: run scripts/install first", python.display());
+    assert!(python.exists(), "{} is missing: run scripts/install system", python.display());
     python
 }

@@ -12,7 +12,7 @@ pub fn library() -> PathBuf {
     let mut folders = std::fs::read_dir("/usr/lib").expect("a system").flatten().map(|entry| entry.path());
     let library =
         folders.find_map(|folder| Some(folder.join("faketime/libfaketimeMT.so.1")).filter(|path| path.exists()));
-    library.expect("libfaketime is not installed: run scripts/install test")
+    library.expect("libfaketime is not installed: run scripts/install system")
 }
 
 /// A wall clock that a test can set.

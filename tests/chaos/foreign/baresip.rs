@@ -57,6 +57,7 @@ fn wait_all(what: &str, agents: &mut [Baresip], mut holds: impl FnMut(&mut Bares
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn baresip_goes_on_with_another_node_as_caller_and_as_callee() {
     let lab = Lab::alone();
     let mut sites = Sites::start(&lab);

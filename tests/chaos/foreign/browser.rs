@@ -119,6 +119,7 @@ fn a_browser_that_calls_goes_on_when_its_node_dies() {
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn a_browser_that_is_called_goes_on_when_its_site_falls_silent() {
     if !tests::has(Tool::Chromium) {
         return;
@@ -162,6 +163,7 @@ fn take_over(sites: &mut Sites<'_>) {
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn video_between_browsers_goes_on_when_their_site_is_killed() {
     if !tests::has(Tool::Chromium) {
         return;

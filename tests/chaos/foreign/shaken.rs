@@ -18,6 +18,7 @@ fn pause_ms(heard: &[i16]) -> usize {
 }
 
 #[test]
+#[ignore = "a variation of a fault that another test covers"]
 fn keys_out_of_a_handshake_outlive_the_node_that_made_it() {
     if !tests::has(Tool::Pjsua) {
         return;

@@ -103,12 +103,13 @@ fn register_at_once(phones: usize) {
 }
 
 #[test]
+#[ignore = "a load test"]
 fn three_thousand_phones_register_at_once() {
     register_at_once(3_000);
 }
 
 #[test]
-#[ignore = "needs a release build: make figures"]
+#[ignore = "needs a release build"]
 fn figure_fifty_thousand_phones_register_at_once() {
     register_at_once(50_000);
 }

@@ -1,4 +1,4 @@
-//! A signed call from one Tandem through Kamailio's verifier to another Tandem (`make stir`).
+//! A signed call from one Tandem through Kamailio's verifier to another Tandem (`make test-long SUITE=peers`).
 
 use super::SOON;
 use super::provider::Provider;
@@ -12,7 +12,7 @@ use tests::{Handset, Lab, Node};
 const DID: &str = "+441614960000";
 
 #[test]
-#[ignore = "needs Kamailio with secsipid: make stir"]
+#[ignore = "needs Kamailio with secsipid"]
 fn signed_call_passes_tandem_kamailio_and_tandem() {
     let (near, far) = (Lab::shared(), Lab::beside());
     let provider = Provider::new(&near);

@@ -1,0 +1,3 @@
+# The failover matrix and the deployment guides in network namespaces
+scripts/install network
+ignored_tests 'binary_id(tests::network)' "$@"

@@ -1,0 +1,3 @@
+# Alerts and a night of incidents against Prometheus
+scripts/install network
+ignored_tests 'binary_id(tests::operations)' "$@"
