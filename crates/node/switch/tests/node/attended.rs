@@ -27,7 +27,7 @@ impl Phones {
         let deadline = Instant::now() + TIMEOUT;
         while !holds(&self.agents) {
             assert!(Instant::now() < deadline, "never happened: {what}");
-            let mut buffer = [0; 65_536];
+            let mut buffer = vec![0; 65_536];
             for (agent, socket) in self.agents.iter_mut().zip(&self.sockets) {
                 let now = supervise::now();
                 while let Ok((length, from)) = socket.try_recv_from(&mut buffer) {

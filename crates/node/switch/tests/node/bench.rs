@@ -137,7 +137,7 @@ impl Peer {
 
     /// The next message within `max_wait`.
     pub(crate) async fn next(&self, max_wait: Duration) -> Option<(Message, SocketAddr)> {
-        let mut buffer = [0; 65_536];
+        let mut buffer = vec![0; 65_536];
         let (length, from) = timeout(max_wait, self.socket.recv_from(&mut buffer)).await.ok()?.ok()?;
         Some((Message::parse(Bytes::copy_from_slice(&buffer[..length])).expect("SIP"), from))
     }

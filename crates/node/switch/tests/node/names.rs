@@ -15,7 +15,7 @@ pub(crate) async fn serve(servers: &[SocketAddr]) -> SocketAddr {
     let address = socket.local_addr().expect("bound");
     let servers = servers.to_vec();
     tokio::spawn(async move {
-        let mut buffer = [0; 2048];
+        let mut buffer = vec![0; 2048];
         while let Ok((length, from)) = socket.recv_from(&mut buffer).await {
             let Ok(question) = Message::from_vec(&buffer[..length]) else { continue };
             let Some(query) = question.queries.first() else { continue };
