@@ -43,3 +43,16 @@ fn added_archive_is_masked_by_the_longest_period_and_the_majoritys_time() {
     wait_until("every node runs the sink", WAIT, || NODES.into_iter().all(has_sink));
     assert!(found(2));
 }
+
+#[test]
+fn damaged_state_file_is_reported_until_it_is_deleted() {
+    let lab = Lab::shared();
+    std::fs::create_dir_all(lab.path("data")).expect("created");
+    lab.write("data/retention", "");
+    let node = tests::Node::start_empty(&lab, "");
+    let (_, findings) = node.cli(&["doctor"]);
+    assert!(findings.contains("retention.damaged"), "{findings}");
+    node.wait_metric("tandem_storage_warnings", "check=\"state_files\"", |count| count > 0.0);
+    std::fs::remove_file(lab.path("data/retention.damaged")).expect("it was set aside");
+    wait_until("the warning ends", WAIT, || !node.cli(&["doctor"]).1.contains("retention.damaged"));
+}

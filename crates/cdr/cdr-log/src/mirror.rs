@@ -10,7 +10,7 @@ use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write as _};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
@@ -90,7 +90,7 @@ impl Mirrors {
         }
         let series = format!("{node}~{:x}", supervise::now().wall.0);
         fs::create_dir_all(&self.root)?;
-        replace(&self.root, OWN, series.as_bytes()).map(|()| series)
+        state_file::replace(&self.root.join(OWN), &series).map(|()| series)
     }
 
     /// The directory of a mirror.
@@ -160,7 +160,7 @@ impl Mirrors {
             }
         }
         if new != old {
-            replace(&folder, SUMMARY, &serde_json::to_vec(&new)?)?;
+            state_file::save(&folder.join(SUMMARY), &new)?;
         }
         Ok(new.newest)
     }
@@ -287,14 +287,6 @@ fn path(folder: &Path, id: &str) -> io::Result<PathBuf> {
 fn names(folder: &Path) -> io::Result<Vec<String>> {
     let entries = unless_absent(fs::read_dir(folder))?.into_iter().flatten();
     entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
-}
-
-fn replace(folder: &Path, name: &str, content: &[u8]) -> io::Result<()> {
-    let new = folder.join("new");
-    let mut file = File::create(&new)?;
-    file.write_all(content)?;
-    file.sync_data()?;
-    fs::rename(new, folder.join(name))
 }
 
 fn unless_absent<T>(result: io::Result<T>) -> io::Result<Option<T>> {

@@ -66,14 +66,14 @@ impl CsvFiles {
                     return Ok(());
                 }
                 write(&std::mem::take(&mut rows))?;
-                index.checked_sub(1).map_or(Ok(()), |done| fs::write(&progress, &names[done]).map_err(failed))
+                index.checked_sub(1).map_or(Ok(()), |done| state_file::replace(&progress, &names[done]).map_err(failed))
             })?;
         }
         write(&rows)?;
         if !names.is_empty() {
             tracing::info!(files = names.len(), "history: loaded the existing CDR files");
         }
-        fs::write(&progress, ALL).map_err(failed)
+        state_file::replace(&progress, ALL).map_err(failed)
     }
 
     /// Loads the files that have appeared since [`Self::load`] although their names date them before it. The node's own
@@ -112,7 +112,7 @@ impl CsvFiles {
                 })?;
             }
             write(&rows)?;
-            fs::write(history.join(ADDED), latest.to_string()).map_err(failed)?;
+            state_file::replace(history.join(ADDED), latest.to_string()).map_err(failed)?;
             tracing::info!(files = added.len(), "history: loaded the CDR files that were added");
         }
         *state = Additions { seen: Vec::new(), rounds_to_wait: names.len() / FILES_PER_ROUND };

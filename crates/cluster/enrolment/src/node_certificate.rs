@@ -3,8 +3,8 @@
 use crate::{Authority, Error, read_key};
 use mesh::certs::Subject;
 use primitives::clock::Wall;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use time::{Duration, OffsetDateTime};
 use x509_parser::pem::parse_x509_pem;
@@ -54,11 +54,7 @@ fn is_equivalent(stored_pem: &[u8], fresh_der: &[u8]) -> Option<bool> {
 
 fn replace(path: &Path, text: &str) -> io::Result<()> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    let unfinished = path.with_extension("part");
-    let mut file = File::create(&unfinished)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(unfinished, path)
+    state_file::replace(path, text)
 }
 
 #[cfg(test)]

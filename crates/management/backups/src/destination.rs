@@ -3,9 +3,9 @@
 use recordings::{Bucket, Removal};
 use std::collections::BTreeSet;
 use std::fmt::Display;
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::fs::{self, DirBuilder};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 /// Where backups are stored.
@@ -84,10 +84,6 @@ impl Destination {
 }
 
 fn write_file(path: &Path, content: &[u8]) -> io::Result<()> {
-    let (folder, part) = (path.parent().ok_or(ErrorKind::InvalidInput)?, path.with_extension("part"));
-    DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&part)?;
-    file.write_all(content).and_then(|()| file.sync_all()).inspect_err(|_| drop(fs::remove_file(&part)))?;
-    fs::rename(part, path)?;
-    File::open(folder)?.sync_all()
+    DirBuilder::new().recursive(true).mode(0o700).create(path.parent().ok_or(ErrorKind::InvalidInput)?)?;
+    state_file::replace_with_mode(path, content, 0o600)
 }

@@ -1,6 +1,5 @@
 //! The time for irreversible work: that of a majority of the nodes, or on a single node its own unless it has jumped.
 
-use crate::state_file;
 use parking_lot::Mutex;
 use primitives::clock::{Instant, Now, Wall};
 use std::path::{Path, PathBuf};

@@ -51,7 +51,6 @@ mod schedules;
 pub mod self_service;
 pub mod setup;
 mod simulate;
-mod state_file;
 mod table_backup;
 pub mod tokens;
 mod vendors;

@@ -1,7 +1,6 @@
 //! The storage settings in effect, from the tables and every node's node.toml. Where they differ, data is kept.
 
 use crate::clock::Clock;
-use crate::state_file;
 use api::StorageWarning;
 use parking_lot::Mutex;
 use placement::NodeId;
@@ -17,7 +16,10 @@ use switch::Parts;
 /// The retention periods by their columns, in the order of all arrays here, and their defaults in days.
 const PERIODS: [(&str, u32); 3] = [("cdr_keep_days", 400), ("cdr_mask_days", 0), ("recording_keep_days", 90)];
 /// The values of [`StorageWarning::check`].
-pub(crate) const CHECKS: [&str; 5] = ["clock", "retention", "sinks", "recordings", "backup"];
+pub(crate) const CHECKS: [&str; 6] = ["clock", "retention", "sinks", "recordings", "backup", "state_files"];
+/// The state files in `data_dir`, and whether data could expire too early without each.
+const STATE_FILES: [(&str, bool); 4] =
+    [("clock", true), ("retention", true), ("availability", false), ("inventories", false)];
 
 /// The keys of node.toml that concern the whole cluster's data.
 #[derive(Clone, Debug, Default)]
@@ -72,9 +74,11 @@ pub(crate) struct Policy {
     pub(crate) backup_deadline: Mutex<Option<Wall>>,
     parts: Arc<Parts>,
     has_history: bool,
-    file: PathBuf,
+    data_dir: PathBuf,
     /// The periods that the tables last had, so that a rollback or a loss of the tables shortens none.
     remembered: Mutex<[Option<u32>; 3]>,
+    /// The result of [`damaged_files`].
+    damaged: Mutex<Vec<(PathBuf, bool)>>,
     /// The last report of each other node.
     reports: Mutex<BTreeMap<NodeId, Settings>>,
 }
@@ -82,6 +86,12 @@ pub(crate) struct Policy {
 /// The longest of some periods, among which 0 is for ever.
 fn longest(days: impl IntoIterator<Item = Option<u32>>) -> Option<u32> {
     days.into_iter().flatten().max_by_key(|days| (*days == 0, *days))
+}
+
+/// The damaged [`STATE_FILES`] that no operator has deleted yet. It blocks.
+fn damaged_files(data_dir: &Path) -> Vec<(PathBuf, bool)> {
+    let all = STATE_FILES.map(|(name, guards_expiry)| (state_file::damaged_path(&data_dir.join(name)), guards_expiry));
+    all.into_iter().filter(|(path, _)| path.exists()).collect()
 }
 
 fn periods_of(tables: &Tables) -> [Option<u32>; 3] {
@@ -104,10 +114,11 @@ fn bucket_of(tables: &Tables) -> Option<S3Config> {
 
 impl Policy {
     pub(crate) fn new(parts: Arc<Parts>, data_dir: &Path, configured: NodeSettings, has_history: bool) -> Self {
-        let (clock, file) = (Clock::new(Arc::clone(&parts), data_dir), data_dir.join("retention"));
-        let remembered = Mutex::new(state_file::load(&file).unwrap_or_default());
+        let clock = Clock::new(Arc::clone(&parts), data_dir);
+        let remembered = Mutex::new(state_file::load(&data_dir.join("retention")).unwrap_or_default());
+        let (damaged, data_dir) = (Mutex::new(damaged_files(data_dir)), data_dir.to_owned());
         let (backup_deadline, reports) = Default::default();
-        Self { clock, configured, backup_deadline, parts, has_history, file, remembered, reports }
+        Self { clock, configured, backup_deadline, parts, has_history, data_dir, remembered, damaged, reports }
     }
 
     /// This node's bucket for recordings.
@@ -117,6 +128,9 @@ impl Policy {
 
     /// The periods that this node asks for.
     fn own_days(&self, tables: &Tables) -> [u32; 3] {
+        if self.damaged.lock().iter().any(|(_, guards_expiry)| *guards_expiry) {
+            return [0; 3];
+        }
         let (shared, remembered, own) = (periods_of(tables), *self.remembered.lock(), &self.configured);
         let own = [own.cdr_keep_days, own.cdr_mask_days, own.recording_keep_days];
         std::array::from_fn(|at| {
@@ -200,12 +214,14 @@ impl Policy {
         Cutoffs { history: cdr_store::Expiry { rows, numbers, is_agreed }, recordings }
     }
 
-    /// Saves what must survive a restart. It blocks.
+    /// Saves what must survive a restart, and looks for damaged state files. It blocks.
     pub(crate) fn save(&self) {
         self.clock.save();
+        let damaged = damaged_files(&self.data_dir);
+        *self.damaged.lock() = damaged;
         let (shared, old) = (periods_of(self.parts.tables.view().tables()), *self.remembered.lock());
         let new: [Option<u32>; 3] = std::array::from_fn(|at| shared[at].or(old[at]));
-        if new != old && state_file::save(&self.file, &new).is_ok() {
+        if new != old && state_file::save(&self.data_dir.join("retention"), &new).is_ok() {
             *self.remembered.lock() = new;
         }
     }
@@ -215,6 +231,15 @@ impl Policy {
         let (members, view) = (self.members(), self.parts.tables.view());
         let mut warnings = Vec::from_iter(self.clock.warning());
         let mut warn = |check, what, fix: &str| warnings.push(StorageWarning { check, what, fix: fix.to_owned() });
+        for (path, guards_expiry) in self.damaged.lock().iter() {
+            let (effect, fix) = match guards_expiry {
+                true => {
+                    (", so no CDR or recording expires", "check the disk, the clock and [[storage]], then delete it")
+                }
+                false => ("", "check the disk, then delete it"),
+            };
+            warn("state_files", format!("{} is a damaged state file{effect}", path.display()), fix);
+        }
         for (name, settings) in &members {
             match settings.as_ref().map(|it| it.is_backup_overdue) {
                 None => {

@@ -175,7 +175,7 @@ pub const MEANINGS: &[(&str, &str, &str, &str)] = &[
         "tandem_storage_warnings",
         "gauge",
         "check",
-        "Problems with the time, retention, sinks, recording storage or backups",
+        "Problems with the time, retention, sinks, recording storage, backups or state files",
     ),
     ("tandem_clock_ahead_seconds", "gauge", "peer", "How far the peer node's clock is ahead of this node's"),
     ("tandem_relay_cpu_seconds_total", "counter", "", "CPU time of the media relay threads"),

@@ -16,6 +16,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 /// The marker file for a node that is draining only to shut down.
 const MARK: &str = "drains-to-end";
+/// How long a drain waits for that file. A stalled disk may be the reason for the drain.
+const MARK_WRITE_TIMEOUT: Duration = Duration::from_millis(250);
 /// How often a stopping node checks whether any calls remain.
 const LOOK: Duration = Duration::from_millis(50);
 /// How often the other nodes are asked whether they still need this node's sockets.
@@ -84,9 +86,7 @@ pub(crate) async fn begin(here: &Calls, data_dir: &Path) -> bool {
         return false;
     }
     let me = here.cluster.me();
-    if let Err(error) = fs::write(data_dir.join(MARK), "") {
-        tracing::warn!(%error, "drain: failed to write {MARK} to data_dir, so the node may stay drained after a restart; run `tandem cluster undrain` then");
-    }
+    write_mark(data_dir.join(MARK)).await;
     match here.contexts.tables.change_cluster(ClusterChange::Drain { node: me, draining: true }).await {
         Ok(Outcome::Done { .. }) => true,
         Ok(Outcome::Stale(stale)) => {
@@ -98,6 +98,15 @@ pub(crate) async fn begin(here: &Calls, data_dir: &Path) -> bool {
             false
         }
     }
+}
+
+async fn write_mark(mark: PathBuf) {
+    let written = supervise::blocking(move || {
+        if let Err(error) = state_file::replace(&mark, "") {
+            tracing::warn!(%error, "drain: failed to write {MARK} to data_dir, so the node may stay drained after a restart; run `tandem cluster undrain` then");
+        }
+    });
+    let _ = tokio::time::timeout(MARK_WRITE_TIMEOUT, written).await;
 }
 
 /// The services that undrain the node after a restart, and drain it while it cannot store CDRs.
@@ -182,7 +191,7 @@ async fn undrain(here: &Calls, mark: &Path) {
     }
     match fs::remove_file(mark) {
         // A shutdown that began meanwhile also drains, and relies on the marker.
-        Ok(()) if ends() => drop(fs::write(mark, "")),
+        Ok(()) if ends() => write_mark(mark.to_owned()).await,
         Ok(()) => tracing::info!("drain: this node is back in service"),
         Err(error) => {
             tracing::warn!(%error, file = %mark.display(), "drain: failed to remove {MARK} from data_dir; if an operator drains this node, it will not stay drained after a restart")

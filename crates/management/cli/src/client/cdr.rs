@@ -356,9 +356,7 @@ fn first_cursor(arguments: &Arguments) -> anyhow::Result<Option<String>> {
 
 /// Replaces the file atomically. The rows are printed first, so an interruption can repeat a page but never skips one.
 fn save_cursor(file: &Path, cursor: &str) -> anyhow::Result<()> {
-    let partial = file.with_added_extension("part");
-    let saved = std::fs::write(&partial, format!("{cursor}\n")).and_then(|()| std::fs::rename(&partial, file));
-    saved.with_context(|| format!("{}: cannot be written", file.display()))
+    state_file::replace(file, format!("{cursor}\n")).with_context(|| format!("{}: cannot be written", file.display()))
 }
 
 /// Notes on what the listing omits and how to get it.

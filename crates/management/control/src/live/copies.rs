@@ -7,9 +7,9 @@ mod recording_repair;
 
 use super::question::{Answer, COPIES, Question};
 use super::{Control, backup};
+use crate::Sample;
 use crate::inventory::{Audit, Inventories, KINDS, keepers};
 use crate::policy::Cutoffs;
-use crate::{Sample, state_file};
 use api::DataCount;
 use backups::{Backup, Calls, Day};
 use placement::{Cluster, Liveness, Member, NodeId};

@@ -4,7 +4,7 @@
 mod states;
 
 use super::Control;
-use crate::{ControlPlane as _, state_file};
+use crate::ControlPlane as _;
 use availability::{Change, Condition, KEPT_MS, Span, Subject};
 use primitives::clock::{Now, Wall};
 use states::States;

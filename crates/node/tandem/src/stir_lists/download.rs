@@ -5,7 +5,7 @@ use anyhow::{Context as _, anyhow, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
-use std::io::{ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -90,11 +90,7 @@ impl Source {
 
     fn save(&self, saved: &Saved) -> anyhow::Result<()> {
         std::fs::create_dir_all(self.copy.with_file_name(""))?;
-        let partial = self.copy.with_extension("partial");
-        let mut file = std::fs::File::create(&partial)?;
-        file.write_all(&serde_json::to_vec(saved)?)?;
-        file.sync_all()?;
-        Ok(std::fs::rename(partial, &self.copy)?)
+        Ok(state_file::save(&self.copy, saved)?)
     }
 
     /// Reads the saved copy, if there is one. It is verified again, because the operator may have changed the signers.
