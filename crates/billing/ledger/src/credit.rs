@@ -43,3 +43,5 @@ pub const RECALL: Duration = Duration::from_millis(500);
 pub const EMPTY: Duration = Duration::from_secs(1);
 /// The minimum interval between non-urgent credit requests.
 pub const PAUSE: Duration = Duration::from_secs(1);
+/// How often [`Member::review`] is due.
+pub const REVIEW_INTERVAL: Duration = Duration::from_secs(60);

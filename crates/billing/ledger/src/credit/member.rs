@@ -3,6 +3,7 @@
 //! At all times, used plus spare credit equals the allowance. A call reserves from the spare credit locally. Calls that
 //! find too little wait in order, while one credit request ([`CreditRequest`]) is in flight for all of them.
 
+mod demand;
 mod requests;
 
 use crate::credit::calendar::Day;
@@ -10,6 +11,7 @@ use crate::credit::money::Money;
 use crate::credit::request::{CreditRequest, Funds, Run};
 use crate::credit::terms::{Limits, Terms};
 use crate::credit::{EMPTY, MAX_WAIT, MAX_WAITING, RECALL};
+use demand::Demand;
 use primitives::clock::Instant;
 use requests::Open;
 use std::collections::{BTreeMap, VecDeque};
@@ -140,6 +142,9 @@ pub struct Member {
     may_get_more: bool,
     /// The level below which spare credit is replenished.
     low: Money,
+    demand: Demand,
+    /// The unallocated credit when the ledger was last read.
+    free: Funds,
     /// When other nodes were last asked to return unused credit. `stocked_at` is when spare credit was last requested.
     recalled_at: Option<Instant>,
     stocked_at: Option<Instant>,
@@ -174,6 +179,8 @@ impl Member {
             empty_until: [Instant::ORIGIN; 3],
             may_get_more: true,
             low: Money::ZERO,
+            demand: Demand::default(),
+            free: Funds::default(),
             recalled_at: None,
             stocked_at: None,
             inherited: BTreeMap::new(),
@@ -185,6 +192,7 @@ impl Member {
     /// Reserves credit for a call. `day` is in the account's time zone.
     pub fn reserve(&mut self, now: Instant, day: Day, want: Want) -> Reserve {
         self.begin_day(day);
+        self.demand.note_wanted(want.most);
         if self.waiting.is_empty()
             && let Some(reservation) = self.take(want)
         {
@@ -251,6 +259,7 @@ impl Member {
     /// Releases a call's reservation and records its cost.
     pub fn release(&mut self, now: Instant, day: Day, reservation: Reservation, cost: Money) {
         self.begin_day(day);
+        self.demand.note_unspent(reservation.amount.max(reservation.daily) - cost);
         self.uses.balance -= reservation.amount - cost;
         // Releasing yesterday's reservation does not reduce today's usage.
         self.uses.today -= (reservation.daily - cost).min(reservation.on(self.day));
@@ -336,6 +345,7 @@ impl Member {
             self.day = day;
             (self.uses.today, self.allowance.today) = (Money::ZERO, Money::ZERO);
             self.is_over_daily = false;
+            self.free.today = self.terms.daily.unwrap_or_default();
         }
     }
 
@@ -355,6 +365,7 @@ impl Member {
     }
 
     fn add(&mut self, amount: Funds) -> Reservation {
+        self.demand.note_reserved(amount);
         self.uses = self.uses.with(amount, |uses, more| uses + more);
         Reservation { amount: amount.balance, daily: amount.today, day: self.day, today: amount.today }
     }

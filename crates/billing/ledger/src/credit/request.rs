@@ -49,7 +49,7 @@ pub struct CreditRequest {
     pub uses: Funds,
     /// The spare credit that the node keeps. Anything beyond that is returned.
     pub keeps: Funds,
-    /// The additional credit that waiting calls need.
+    /// The additional credit that the node asks for, for waiting calls and as spare credit.
     pub lacks: Funds,
     /// Whether the node wants a fair share of the free credit as spare credit.
     pub stocks: bool,

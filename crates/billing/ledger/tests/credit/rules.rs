@@ -3,8 +3,8 @@
 use crate::world::tables;
 use ledger::credit::member::Effect;
 use ledger::credit::{
-    Books, CreditRequest, Day, Entry, Funds, Limits, Member, Money, PAUSE, Refusal, Reservation, Reserve, Run, TIMEOUT,
-    Terms, Want,
+    Books, CreditRequest, Day, Entry, Funds, Limits, Member, Money, PAUSE, REVIEW_INTERVAL, Refusal, Reservation,
+    Reserve, Run, TIMEOUT, Terms, Want,
 };
 use primitives::clock::{Instant, Wall};
 use schema::Tables;
@@ -424,4 +424,51 @@ fn call_that_outlasts_its_bundle_counts_once_against_each_limit() {
     assert_eq!(member.uses(), Funds { balance: Money(30), today: Money(90) });
     member.release(T0, TODAY, daily.with(beyond), Money(70));
     assert_eq!(member.uses(), Funds::both(Money(70)));
+}
+
+const RICH: &str = "billing = \"prepaid\"\nbalance = \"100000\"";
+const CALL_PRICE: i64 = 20_000;
+
+/// Makes calls evenly for some minutes, and returns how many waited for the ledger.
+fn spend(fixture: &mut Fixture, member: &mut Member, now: &mut Instant, minutes: u32, calls_per_minute: u32) -> u32 {
+    let mut waited = 0;
+    member.read(*now, &fixture.standing(ME));
+    for _ in 0..minutes {
+        for call in 0..calls_per_minute {
+            let at = *now + REVIEW_INTERVAL * call / calls_per_minute;
+            waited += u32::from(!matches!(member.reserve(at, TODAY, want(CALL_PRICE, CALL_PRICE)), Reserve::Taken(_)));
+            fixture.serve(member, at);
+        }
+        *now = *now + REVIEW_INTERVAL;
+        member.review(*now);
+        fixture.serve(member, *now);
+    }
+    waited
+}
+
+#[test]
+fn first_call_holds_little_of_a_large_balance() {
+    for daily_limit in ["", "daily_spend_limit = \"1\"", "daily_spend_limit = \"5000\""] {
+        let mut fixture = Fixture::new(&format!("{RICH}\n{daily_limit}"));
+        let mut member = Member::new(ME, fixture.terms(), false);
+        member.read(T0, &fixture.standing(ME));
+        assert!(matches!(member.reserve(T0, TODAY, want(CALL_PRICE, CALL_PRICE)), Reserve::Ask(_)));
+        assert!(matches!(fixture.serve(&mut member, T0)[..], [Effect::Granted(..)]));
+        assert_eq!(fixture.books.lent("a"), Money(101 * CALL_PRICE), "{daily_limit}");
+    }
+}
+
+#[test]
+fn spare_credit_follows_recent_spending_up_and_down() {
+    let (mut fixture, mut now) = (Fixture::new(RICH), T0);
+    let mut member = Member::new(ME, fixture.terms(), false);
+    let spare_calls =
+        |fixture: &Fixture, member: &Member| (fixture.books.lent("a") - member.uses().balance).0 / CALL_PRICE;
+    assert_eq!(spend(&mut fixture, &mut member, &mut now, 30, 600), 1, "only the first call waits");
+    assert!((4 * 600..=10 * 600).contains(&spare_calls(&fixture, &member)), "{member:?}");
+    spend(&mut fixture, &mut member, &mut now, 30, 0);
+    assert!((100..=200).contains(&spare_calls(&fixture, &member)), "{member:?}");
+    let requests = member.sequence();
+    spend(&mut fixture, &mut member, &mut now, 30, 0);
+    assert_eq!(member.sequence(), requests, "an idle account causes no entries");
 }

@@ -2,7 +2,7 @@
 
 use super::{Credit, INHERITED_BUNDLED, Wallet};
 use crate::error::Error;
-use ledger::credit::{CreditRequest, Entry};
+use ledger::credit::{CreditRequest, Entry, REVIEW_INTERVAL};
 use primitives::clock::Instant;
 use ractor::ActorCell;
 use std::sync::Arc;
@@ -36,7 +36,13 @@ async fn serve(credit: Arc<Credit>) -> String {
     let mut seen = credit.tables.books().version();
     let mut entering: Option<Entering> = None;
     credit.restart();
+    let mut reviewed_at = supervise::now().mono;
     loop {
+        let now = supervise::now().mono;
+        if now.since(reviewed_at) >= REVIEW_INTERVAL {
+            reviewed_at = now;
+            credit.review();
+        }
         let next = credit.tick();
         if entering.is_none() {
             entering = credit.enter();
@@ -84,6 +90,15 @@ impl Credit {
         let now = supervise::now();
         for wallet in wallets {
             self.work(&wallet, now, |state| state.member.failed(now.mono, state.member.sequence()));
+        }
+    }
+
+    /// Returns the spare credit that the accounts' recent spending no longer justifies.
+    fn review(&self) {
+        let wallets: Vec<Arc<Wallet>> = self.wallets.read().values().map(Arc::clone).collect();
+        let now = supervise::now();
+        for wallet in wallets {
+            self.work(&wallet, now, |state| state.member.review(now.mono));
         }
     }
 

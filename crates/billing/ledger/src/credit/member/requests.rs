@@ -7,6 +7,9 @@ use crate::credit::terms::Limits;
 use crate::credit::{PAUSE, TIMEOUT};
 use primitives::clock::Instant;
 
+/// A node that names its spare credit asks for at most this fraction (1/n) of the free credit.
+const FREE_CREDIT_DIVISOR: i64 = 8;
+
 /// The credit request in flight.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Open {
@@ -25,6 +28,9 @@ impl Member {
     /// Processes the account's current ledger state, after this member's request or any other entry.
     pub fn read(&mut self, now: Instant, standing: &Standing) {
         self.begin_day(standing.day);
+        self.free.balance = standing.free.balance;
+        self.free.today =
+            if standing.day == self.day { standing.free.today } else { self.terms.daily.unwrap_or_default() };
         self.is_over_balance = standing.is_over_balance;
         self.is_over_daily = standing.is_over_daily && standing.day == self.day;
         self.recall = [self.recall[0].max(standing.followed), self.recall[1].max(standing.recall)];
@@ -62,6 +68,29 @@ impl Member {
             self.retry_at = now + PAUSE;
             self.settle(now);
         }
+    }
+
+    /// Ages the recent spending, and returns spare credit that far exceeds it to the ledger.
+    pub fn review(&mut self, now: Instant) {
+        self.demand.decay();
+        let target = self.demand.target();
+        let has_excess = |limits| self.spare(limits).is_some_and(|spare| spare > target + target);
+        if self.open.is_none() && !self.is_lost && [Limits::Balance, Limits::Daily].into_iter().any(has_excess) {
+            self.allowance = self.allowance.with(self.uses, |allowance, uses| allowance.min(uses + target));
+            self.low = Money::ZERO;
+            self.ask(now);
+        }
+    }
+
+    /// The spare credit to hold after the next request. `None` if credit is so scarce that the ledger should divide it
+    /// among the nodes.
+    fn wanted_spare(&self) -> Option<Funds> {
+        let target = self.demand.target() + self.waiting.iter().map(|waiter| waiter.want.most).sum::<Money>();
+        let wanted =
+            self.free.with(Funds::both(target), |free, target| target.min(Money(free.0 / FREE_CREDIT_DIVISOR)));
+        let is_plentiful = self.terms.credit.is_some() && wanted.balance == target
+            || self.terms.daily.is_some() && wanted.today == target;
+        is_plentiful.then_some(wanted)
     }
 
     /// Whether a credit request is needed, to update the ledger or to probe whether it is reachable.
@@ -107,6 +136,10 @@ impl Member {
         self.recalled_at = if recalls { Some(now) } else { self.recalled_at };
         let stocks = !follows && (waits || self.is_low(now));
         self.stocked_at = if stocks { Some(now) } else { self.stocked_at };
+        let wanted_spare = if stocks { self.wanted_spare() } else { None };
+        if let Some(wanted) = wanted_spare {
+            lacks = wanted.with(keeps, |wanted, keeps| wanted - keeps).with(lacks, Ord::max);
+        }
         // Keep no spare credit for a limit that is not set.
         let limited = |funds: Funds| Funds {
             balance: if self.terms.credit.is_some() { funds.balance } else { Money::ZERO },
@@ -126,7 +159,7 @@ impl Member {
             uses: self.uses,
             keeps,
             lacks,
-            stocks,
+            stocks: stocks && wanted_spare.is_none(),
             recalls,
             recall: self.recall[0],
             inherited: self.inherited.iter().map(|(node, spent)| (*node, spent.balance)).collect(),
