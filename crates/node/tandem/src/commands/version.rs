@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 /// The version of everything that a node stores; see `docs/internals/formats.md`.
-const DATA_FORMAT: u32 = 15;
+const DATA_FORMAT: u32 = 16;
 
 /// One line that begins with the version, where scripts expect it.
 pub(super) static LONG: LazyLock<String> = LazyLock::new(|| {
