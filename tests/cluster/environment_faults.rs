@@ -174,3 +174,26 @@ fn calls_that_end_without_a_majority_are_billed_to_their_end_though_their_node_i
         assert_eq!(row.ended_by, "caller", "{row:#?}");
     }
 }
+
+#[test]
+fn drain_outlasts_an_interruption_unless_it_is_revoked_meanwhile() {
+    let lab = Lab::shared();
+    let cluster = tests::Cluster::serving(&lab);
+    let fra = cluster.member("fra-1");
+    let wait_state = |state: &str| {
+        wait_until(state, SETTLED, || {
+            let status = serde_json::from_str(&fra.cli(&["cluster", "status", "--json"]).1).unwrap_or_default();
+            tests::cluster::row(&status, "ams-1").is_some_and(|node| node["state"] == state)
+        });
+    };
+    assert_eq!(fra.cli(&["cluster", "drain", "ams-1"]).0, Some(0));
+    for (is_revoked, expected) in [(false, "draining"), (true, "up")] {
+        cluster.pause("ams-1");
+        wait_state("fenced");
+        if is_revoked {
+            assert_eq!(fra.cli(&["cluster", "undrain", "ams-1"]).0, Some(0));
+        }
+        cluster.resume("ams-1");
+        wait_state(expected);
+    }
+}

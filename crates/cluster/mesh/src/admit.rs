@@ -203,7 +203,7 @@ mod tests {
     #[test]
     fn a_fenced_incarnation_sends_no_messages() {
         let mut cluster = cluster();
-        cluster.apply(&ClusterChange::Fence { node: 2, incarnation: 2 });
+        cluster.apply(&ClusterChange::Fence { node: 2, incarnation: 2, ends_drain: false });
         let me = LocalIdentity { cluster: "blue".to_owned(), node: 1, incarnation: 1 };
         admit(&me, &cluster, &lon(2), None, Purpose::Messages).expect_err("fenced");
         admit(&me, &cluster, &lon(2), None, Purpose::Control).expect("still heard");

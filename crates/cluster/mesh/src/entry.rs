@@ -9,7 +9,7 @@ use crate::core::Core;
 use crate::options::is_loopback;
 use crate::proto::join_reply::Answer;
 use crate::proto::{HelloRequest, Identity, JoinRequest, Joined, Leader, Reason, Refused};
-use placement::{Member, NodeId};
+use placement::{Liveness, Member, NodeId};
 use rand::rngs::SmallRng;
 use rand::{RngCore as _, SeedableRng as _};
 use std::time::Duration;
@@ -121,7 +121,9 @@ pub(crate) enum Start {
 
 /// Tries once to rejoin the cluster with a new incarnation (membership period).
 pub(crate) async fn start(core: &Core) -> Start {
-    let member = Member { id: core.connections.node(), ..core.options.member() };
+    // A process that has been a member was only interrupted, and resumes any drain. A new process does not.
+    let liveness = if core.connections.incarnation() > 0 { Liveness::Draining } else { Liveness::Up };
+    let member = Member { id: core.connections.node(), liveness, ..core.options.member() };
     match core.tables.start(member).await {
         Ok((_, incarnation)) => Start::Begun(incarnation),
         Err(error @ (raft_store::Error::Membership(_) | raft_store::Error::Identity { .. })) => {

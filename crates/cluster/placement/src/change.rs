@@ -13,6 +13,9 @@ use serde::{Deserialize, Serialize};
 /// calls are waiting.
 pub const RESCUE: usize = SHARDS as usize;
 
+/// The protocol that all members need for a drain to outlast a fence. An older node would apply the rejoin differently.
+const LASTING_DRAIN_PROTOCOL: u32 = 21;
+
 /// A change to the cluster state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ClusterChange {
@@ -31,6 +34,8 @@ pub enum ClusterChange {
     /// addresses or site, but not its name. `incarnation` is the last one the node knows, or 0 to skip the check. This
     /// way only one of several uncommitted starts in the log takes effect; otherwise each would end the incarnation
     /// begun by the previous one.
+    ///
+    /// A `liveness` of [`Liveness::Draining`] asks to resume the drain, if any, that a fence has interrupted.
     Start(Member),
     /// A node's lease has expired, so its shards may be reassigned.
     Fence {
@@ -38,6 +43,9 @@ pub enum ClusterChange {
         node: NodeId,
         /// The incarnation (restart counter) of the node that is to be fenced.
         incarnation: u64,
+        /// Whether the node rejoins undrained; see [`Cluster::undrain_fenced`].
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        ends_drain: bool,
     },
     /// Moves up to [`RESCUE`] shards. Stale moves are skipped; if all are stale, the change is rejected.
     Place(Vec<Move>),
@@ -126,10 +134,21 @@ impl Cluster {
         match self.try_apply(change) {
             Ok((node, incarnation)) => {
                 self.version += 1;
+                if self.members.values().any(|member| member.protocol < LASTING_DRAIN_PROTOCOL) {
+                    self.fenced_drains.clear();
+                }
                 Outcome::Done { node, incarnation }
             }
             Err(stale) => Outcome::Stale(stale),
         }
+    }
+
+    /// The change that ends the drain of a fenced node, if it has one. It repeats the fence, which every release accepts.
+    /// If [`ClusterChange::Drain`] did this, a downgraded node would reject the entry and count other versions.
+    #[must_use]
+    pub fn undrain_fenced(&self, node: NodeId) -> Option<ClusterChange> {
+        let member = self.member(node).filter(|_| self.fenced_drains.contains(&node))?;
+        Some(ClusterChange::Fence { node, incarnation: member.incarnation, ends_drain: true })
     }
 
     fn try_apply(&mut self, change: &ClusterChange) -> Result<(NodeId, u64), Stale> {
@@ -137,7 +156,7 @@ impl Cluster {
             ClusterChange::Found { id, secret, founder } => self.found(id, *secret, founder),
             ClusterChange::Join(member) => self.join(member),
             ClusterChange::Start(member) => self.start(member),
-            ClusterChange::Fence { node, incarnation } => self.fence(*node, *incarnation),
+            ClusterChange::Fence { node, incarnation, ends_drain } => self.fence(*node, *incarnation, *ends_drain),
             ClusterChange::Place(moves) => self.place(moves),
             ClusterChange::Drain { node, draining } => self.drain(*node, *draining),
             ClusterChange::Remove(node) => self.remove(*node),
@@ -192,17 +211,23 @@ impl Cluster {
         if member.incarnation != 0 && member.incarnation != known.incarnation {
             return Err(Stale::Incarnation(member.id));
         }
-        let draining = known.liveness == Liveness::Draining;
+        let resumes_drain = self.fenced_drains.remove(&member.id) && member.liveness == Liveness::Draining;
+        let draining = resumes_drain || known.liveness == Liveness::Draining;
         let liveness = if draining { Liveness::Draining } else { Liveness::Up };
         let incarnation = known.incarnation + 1;
         *known = Member { incarnation, liveness, ..member.clone() };
         Ok((member.id, incarnation))
     }
 
-    fn fence(&mut self, node: NodeId, incarnation: u64) -> Result<(NodeId, u64), Stale> {
+    fn fence(&mut self, node: NodeId, incarnation: u64, ends_drain: bool) -> Result<(NodeId, u64), Stale> {
         let member = self.members.get_mut(&node).ok_or(Stale::Unknown(node))?;
         if member.incarnation != incarnation {
             return Err(Stale::Incarnation(node));
+        }
+        if ends_drain {
+            self.fenced_drains.remove(&node);
+        } else if member.liveness == Liveness::Draining {
+            self.fenced_drains.insert(node);
         }
         member.liveness = Liveness::Fenced;
         Ok((node, incarnation))
@@ -254,6 +279,7 @@ impl Cluster {
             return Err(Stale::Owns(node, owned));
         }
         self.members.remove(&node);
+        self.fenced_drains.remove(&node);
         for shard in &mut self.shards {
             shard.backup = shard.backup.filter(|backup| *backup != node);
             shard.past.retain(|(_, owner)| *owner != node);

@@ -24,7 +24,7 @@ pub use shard::{PAST, SHARDS, Shard, shard_of};
 pub use voters::{GONE, voters};
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A node name, site name or address: a short shared string.
@@ -43,6 +43,9 @@ pub struct Cluster {
     members: BTreeMap<NodeId, Member>,
     shards: Vec<Shard>,
     last_id: NodeId,
+    /// The fenced members that were draining.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    fenced_drains: BTreeSet<NodeId>,
 }
 
 impl Default for Cluster {
@@ -54,6 +57,7 @@ impl Default for Cluster {
             members: BTreeMap::new(),
             shards: vec![Shard::default(); usize::from(SHARDS)],
             last_id: 0,
+            fenced_drains: BTreeSet::new(),
         }
     }
 }
@@ -83,7 +87,7 @@ impl Cluster {
     /// return is treated as foreign. All other nodes are fenced and can be removed.
     #[must_use]
     pub fn rescued(&self, me: NodeId, id: String) -> Self {
-        let mut rest = Self { id, version: self.version + 1, ..self.clone() };
+        let mut rest = Self { id, version: self.version + 1, fenced_drains: BTreeSet::new(), ..self.clone() };
         for member in rest.members.values_mut() {
             member.liveness = match member.liveness {
                 _ if member.id != me => Liveness::Fenced,
@@ -135,13 +139,15 @@ struct Stored {
     members: BTreeMap<NodeId, Member>,
     shards: Vec<Shard>,
     last_id: NodeId,
+    #[serde(default)]
+    fenced_drains: BTreeSet<NodeId>,
 }
 
 impl TryFrom<Stored> for Cluster {
     type Error = String;
 
     fn try_from(stored: Stored) -> Result<Self, String> {
-        let Stored { id, secret, version, members, shards, last_id } = stored;
+        let Stored { id, secret, version, members, shards, last_id, fenced_drains } = stored;
         if shards.len() != usize::from(SHARDS) || shards.iter().any(|shard| shard.past.len() > PAST) {
             return Err(format!("a cluster must have {SHARDS} shards with at most {PAST} earlier owners each"));
         }
@@ -149,6 +155,6 @@ impl TryFrom<Stored> for Cluster {
             return Err(format!("a cluster must have at most {MAX_MEMBERS} members, each under its own ID"));
         }
         members.values().try_for_each(Member::check)?;
-        Ok(Self { id, secret, version, members, shards, last_id })
+        Ok(Self { id, secret, version, members, shards, last_id, fenced_drains })
     }
 }

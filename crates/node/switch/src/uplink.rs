@@ -280,7 +280,7 @@ impl Monitor {
     }
 
     /// Drains the node while it has no uplink or is starved. Compares the wanted with the actual state on every tick,
-    /// because rejoining the cluster ends a drain.
+    /// because rejoining the cluster may end a drain.
     async fn drain_while_unfit(&self, data_dir: &Path, is_own_drain: &mut bool) {
         let (here, cluster) = (&*self.here, &self.here.cluster);
         loop {

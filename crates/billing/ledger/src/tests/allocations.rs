@@ -57,7 +57,7 @@ fn spent_credit_of_an_adopted_call_leaves_only_a_fenced_node_and_only_once() {
         world.lend("acme", request(2, 1, 130, 10));
         if is_fenced {
             let incarnation = world.cluster.member(2).unwrap().incarnation;
-            world.cluster.apply(&ClusterChange::Fence { node: 2, incarnation });
+            world.cluster.apply(&ClusterChange::Fence { node: 2, incarnation, ends_drain: false });
         }
         for sequence in [1, 1, 2] {
             let adopted = CreditRequest { inherited: vec![(2, Money(120))], ..request(1, sequence, 130, 500) };
@@ -78,7 +78,7 @@ fn adopted_call_within_a_bundle_counts_once_against_the_daily_limit() {
             CreditRequest { uses: Funds { balance: Money(30), today: Money(80) }, ..request(2, 1, 0, 0) },
         );
         let incarnation = world.cluster.member(2).unwrap().incarnation;
-        world.cluster.apply(&ClusterChange::Fence { node: 2, incarnation });
+        world.cluster.apply(&ClusterChange::Fence { node: 2, incarnation, ends_drain: false });
         let (account, run) = (world.tables.accounts()["acme"].clone(), Run { node: 1, number: 1 });
         let (mut heir, now) =
             (member::Member::new(run, world.ledger.terms(&account, "acme"), false), primitives::clock::Instant::ORIGIN);

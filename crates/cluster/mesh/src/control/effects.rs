@@ -162,7 +162,7 @@ impl Control {
                 Duty::Fence { node, incarnation } => {
                     let name = core.name(node);
                     tracing::warn!(node, %name, incarnation, "cluster: fencing a node because its lease has expired; other nodes take over its shards and calls");
-                    changed(&tables, ClusterChange::Fence { node, incarnation }).await
+                    changed(&tables, ClusterChange::Fence { node, incarnation, ends_drain: false }).await
                 }
                 Duty::Place(moves) => changed(&tables, ClusterChange::Place(moves)).await,
                 Duty::AddLearner { node, address } => succeeded(tables.add_learner(node, address).await),

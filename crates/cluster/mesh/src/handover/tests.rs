@@ -84,7 +84,7 @@ fn a_fenced_owner_is_not_waited_for() {
     let mut cluster = founded(&["a", "b"]);
     let mut new = Handover::new(2, Waits::default());
     see(&mut new, 0, &cluster);
-    make(&mut cluster, &ClusterChange::Fence { node: 1, incarnation: 1 });
+    make(&mut cluster, &ClusterChange::Fence { node: 1, incarnation: 1, ends_drain: false });
     give(&mut cluster, 2);
     see(&mut new, 5000, &cluster);
     assert!(acts(&new, 5000));
@@ -95,7 +95,7 @@ fn an_owner_that_came_back_meanwhile_is_waited_for() {
     let mut cluster = founded(&["a", "b"]);
     let mut new = Handover::new(2, Waits::default());
     see(&mut new, 0, &cluster);
-    make(&mut cluster, &ClusterChange::Fence { node: 1, incarnation: 1 });
+    make(&mut cluster, &ClusterChange::Fence { node: 1, incarnation: 1, ends_drain: false });
     make(&mut cluster, &ClusterChange::Start(member(1, "a")));
     give(&mut cluster, 2);
     see(&mut new, 5000, &cluster);
@@ -129,7 +129,7 @@ fn fencing_the_last_owner_implies_nothing_about_the_previous_one() {
     see(&mut third, 0, &cluster);
     give(&mut cluster, 2);
     see(&mut third, 100, &cluster);
-    make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 1 });
+    make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 1, ends_drain: false });
     give(&mut cluster, 3);
     see(&mut third, 200, &cluster);
     assert!(!acts(&third, 1299) && acts(&third, 1300));

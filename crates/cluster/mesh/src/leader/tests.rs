@@ -90,7 +90,7 @@ fn a_dead_node_is_fenced_once_its_lease_is_over_and_then_its_shards_are_placed()
     assert_eq!(fence[0].duty, Duty::Fence { node: 2, incarnation: 1 });
     assert!(matches!(duties.renew(at(6210), 2, 1, LEASE), Answer::Refused(_)), "it comes back to life too late");
     assert_eq!(pass(&mut duties, 6250, 7000), [], "one fence at a time, and nothing is placed before it is made");
-    make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 1 });
+    make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 1, ends_drain: false });
     done(&mut duties, 7010, &fence[0], &cluster);
     let step = effects(&mut duties);
     let owned = cluster.shards().iter().filter(|shard| shard.owner == Some(2)).count();
@@ -128,7 +128,7 @@ fn shards_of_a_node_that_another_leader_fenced_wait_too() {
     let mut duties = leader(&cluster);
     pass(&mut duties, 0, 2000);
     duties.renew(at(2000), 2, 1, LEASE);
-    make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 1 });
+    make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 1, ends_drain: false });
     duties.handle_input(at(2010), Input::Cluster(Arc::new(cluster)));
     assert_eq!(effects(&mut duties), []);
     assert_eq!(pass(&mut duties, 2050, 3150), []);

@@ -70,7 +70,7 @@ fn who_is_fenced_starts_again() {
     let mut holder = joined(&cluster);
     holder.handle_input(at(10), granted(0, cluster.version));
     effects(&mut holder);
-    make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 1 });
+    make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 1, ends_drain: false });
     holder.handle_input(at(20), Input::Cluster(&cluster));
     assert_eq!(effects(&mut holder), [Effect::Start, Effect::Held(false)]);
     assert!(!holder.holds(at(20)));
@@ -218,7 +218,7 @@ fn who_is_being_fenced_or_unknown_gets_no_lease() {
     assert_eq!(ask(&mut grantor, &cluster, 2, 1), Some(Denial::Fenced), "in the same term it still may");
     grantor.lead(at(5), 2, None);
     assert_eq!(ask(&mut grantor, &cluster, 2, 1), None, "in the next it is not");
-    make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 1 });
+    make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 1, ends_drain: false });
     assert_eq!(ask(&mut grantor, &cluster, 2, 1), Some(Denial::Fenced));
     make(&mut cluster, &ClusterChange::Start(member(2, "b")));
     assert_eq!(ask(&mut grantor, &cluster, 2, 2), None);

@@ -268,7 +268,9 @@ impl World {
             return self.answer(client, None);
         }
         match duty {
-            Duty::Fence { node, incarnation } => self.propose(client, ClusterChange::Fence { node, incarnation }),
+            Duty::Fence { node, incarnation } => {
+                self.propose(client, ClusterChange::Fence { node, incarnation, ends_drain: false })
+            }
             Duty::Place(moves) => self.propose(client, ClusterChange::Place(moves)),
             Duty::AddLearner { node, .. } => {
                 self.oracle.learners.insert(node);
@@ -356,7 +358,7 @@ impl World {
     }
 
     fn commit(&mut self, proposal: &Proposal, leader: Option<NodeId>) {
-        if let ClusterChange::Fence { node, incarnation } = proposal.change {
+        if let ClusterChange::Fence { node, incarnation, .. } = proposal.change {
             let struck = &self.nodes[&node];
             let holds = struck.leased(self.now) && struck.holder.incarnation() == incarnation;
             assert!(!holds, "{}: node {node} is fenced with its lease in hand", self.now);

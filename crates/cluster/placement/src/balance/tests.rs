@@ -63,7 +63,7 @@ fn change(cluster: &mut Cluster, change: &ClusterChange) -> (usize, usize) {
 }
 
 fn fence(node: NodeId) -> ClusterChange {
-    ClusterChange::Fence { node, incarnation: 1 }
+    ClusterChange::Fence { node, incarnation: 1, ends_drain: false }
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn happen(cluster: &mut Cluster, happening: &TestEvent, nth: usize) {
         }
         TestEvent::Fence(node) => {
             let Member { id, incarnation, .. } = pick(node);
-            ClusterChange::Fence { node: id, incarnation }
+            ClusterChange::Fence { node: id, incarnation, ends_drain: false }
         }
         TestEvent::Start(node) => ClusterChange::Start(pick(node)),
         TestEvent::Drain(node, draining) => ClusterChange::Drain { node: pick(node).id, draining },

@@ -73,13 +73,51 @@ fn a_start_is_a_new_incarnation_of_the_same_node() {
 fn a_fence_strikes_only_the_incarnation_that_it_was_meant_for() {
     let mut cluster = cluster(&["a", "b"]);
     make(&mut cluster, &ClusterChange::Start(Member { id: 2, ..member("node-2", "b", false) }));
-    let late = ClusterChange::Fence { node: 2, incarnation: 1 };
+    let late = ClusterChange::Fence { node: 2, incarnation: 1, ends_drain: false };
     assert_eq!(refused(&mut cluster, &late), Stale::Incarnation(2));
-    make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 2 });
+    make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 2, ends_drain: false });
     assert!(!cluster.members()[&2].carries());
     assert_eq!(refused(&mut cluster, &ClusterChange::Drain { node: 2, draining: true }), Stale::Fenced(2));
     make(&mut cluster, &ClusterChange::Start(Member { id: 2, ..member("node-2", "b", false) }));
     assert_eq!((cluster.members()[&2].incarnation, cluster.members()[&2].liveness), (3, Liveness::Up));
+}
+
+fn start(cluster: &mut Cluster, node: u64, protocol: u32, liveness: Liveness) -> Liveness {
+    let member = Member { protocol, liveness, ..cluster.members()[&node].clone() };
+    make(cluster, &ClusterChange::Start(member));
+    cluster.members()[&node].liveness
+}
+
+/// Node 2 is drained and then fenced twice, as by a leader that retries.
+fn fenced_during_drain(other_protocol: u32) -> Cluster {
+    let mut cluster = cluster(&["a", "b"]);
+    start(&mut cluster, 1, other_protocol, Liveness::Up);
+    start(&mut cluster, 2, 21, Liveness::Up);
+    make(&mut cluster, &ClusterChange::Drain { node: 2, draining: true });
+    for _ in 0..2 {
+        make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 2, ends_drain: false });
+    }
+    cluster
+}
+
+#[test]
+fn drain_outlasts_a_fence_but_not_a_restart_or_an_undrain() {
+    assert_eq!(start(&mut fenced_during_drain(21), 2, 21, Liveness::Draining), Liveness::Draining);
+    assert_eq!(start(&mut fenced_during_drain(21), 2, 21, Liveness::Up), Liveness::Up);
+    let mut cluster = fenced_during_drain(21);
+    assert_eq!(cluster.undrain_fenced(1), None);
+    let undrain = cluster.undrain_fenced(2).unwrap();
+    make(&mut cluster, &undrain);
+    assert_eq!(start(&mut cluster, 2, 21, Liveness::Draining), Liveness::Up);
+    assert_eq!(refused(&mut cluster, &undrain), Stale::Incarnation(2));
+}
+
+#[test]
+fn fence_ends_a_drain_while_a_member_runs_an_older_release() {
+    assert_eq!(start(&mut fenced_during_drain(20), 2, 21, Liveness::Draining), Liveness::Up);
+    let mut downgraded = fenced_during_drain(21);
+    start(&mut downgraded, 1, 20, Liveness::Up);
+    assert_eq!(start(&mut downgraded, 2, 21, Liveness::Draining), Liveness::Up);
 }
 
 #[test]
@@ -158,7 +196,11 @@ fn any_change() -> impl Strategy<Value = ClusterChange> {
         }),
         any_member().prop_map(ClusterChange::Join),
         any_member().prop_map(ClusterChange::Start),
-        (1u64..8, 1u64..4).prop_map(|(node, incarnation)| ClusterChange::Fence { node, incarnation }),
+        (1u64..8, 1u64..4).prop_map(|(node, incarnation)| ClusterChange::Fence {
+            node,
+            incarnation,
+            ends_drain: false
+        }),
         proptest::collection::vec(any_move(), 0..70).prop_map(ClusterChange::Place),
         (1u64..8, any::<bool>()).prop_map(|(node, draining)| ClusterChange::Drain { node, draining }),
         (1u64..8).prop_map(ClusterChange::Remove),

@@ -142,7 +142,7 @@ fn without_a_quorum_of_the_living_nothing_is_changed() {
 fn a_draining_or_fenced_node_is_given_no_seat() {
     let mut cluster = cluster(&["a", "b", "c", "c"]);
     make(&mut cluster, &ClusterChange::Drain { node: 3, draining: true });
-    make(&mut cluster, &ClusterChange::Fence { node: 4, incarnation: 1 });
+    make(&mut cluster, &ClusterChange::Fence { node: 4, incarnation: 1, ends_drain: false });
     assert_eq!(voters(&cluster, &set(&[1]), &all(&cluster), |_| None), None);
     make(&mut cluster, &ClusterChange::Drain { node: 3, draining: false });
     assert_eq!(voters(&cluster, &set(&[1]), &all(&cluster), |_| None), Some(set(&[1, 2, 3])));

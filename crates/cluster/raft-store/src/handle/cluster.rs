@@ -26,10 +26,21 @@ impl Handle {
     }
 
     /// Changes the cluster state, from any node. Retries automatically and never applies a change twice.
+    /// Undraining a fenced node returns [`Stale::Fenced`], and takes effect when that node rejoins.
     ///
     /// # Errors
     /// [`Error::NoQuorum`], [`Error::Busy`], [`Error::Write`].
     pub async fn change_cluster(&self, change: ClusterChange) -> Result<Outcome, Error> {
+        let outcome = self.ask(Ask::Cluster(change.clone())).await?.of_cluster()?;
+        let (&ClusterChange::Drain { node, draining: false }, Outcome::Stale(Stale::Fenced(_))) = (&change, &outcome)
+        else {
+            return Ok(outcome);
+        };
+        self.read_index().await?;
+        if let Some(undrain) = self.cluster().undrain_fenced(node) {
+            self.ask(Ask::Cluster(undrain)).await?;
+        }
+        // The node may have rejoined meanwhile, and resumed its drain.
         self.ask(Ask::Cluster(change)).await?.of_cluster()
     }
 

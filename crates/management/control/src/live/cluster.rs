@@ -121,7 +121,7 @@ impl Control {
                 }
                 Ok(())
             }
-            // A fenced node stops draining anyway when it rejoins.
+            // A fenced node returns to service when it rejoins.
             Outcome::Stale(Stale::Fenced(_)) if !asked.draining => Ok(()),
             Outcome::Stale(stale) => Err(Problem::new(409, stale.to_string())),
         }
@@ -329,7 +329,10 @@ mod tests {
     #[test]
     fn members_stand_with_their_shards_roles_and_what_is_known_of_them() {
         let mut cluster = cluster();
-        assert!(matches!(cluster.apply(&ClusterChange::Fence { node: 3, incarnation: 1 }), Outcome::Done { .. }));
+        assert!(matches!(
+            cluster.apply(&ClusterChange::Fence { node: 3, incarnation: 1, ends_drain: false }),
+            Outcome::Done { .. }
+        ));
         let leadership = Leadership { leader: Some((1, String::new())), ..Leadership::default() };
         let live_status = |member: &Member| match member.id {
             1 => {

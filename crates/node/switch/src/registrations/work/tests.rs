@@ -56,7 +56,7 @@ fn a_new_owner_asks_also_those_that_have_nothing_to_do_with_the_shard() {
     assert_eq!(work.todo(|_| true), Todo::default(), "it is not this node's");
     place(&mut cluster, SHARD, 2, 4);
     work.see(&cluster, 4, at(2));
-    make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 1 });
+    make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 1, ends_drain: false });
     place(&mut cluster, SHARD, 4, 1);
     work.see(&cluster, 4, at(3));
     let todo = work.todo(|node| node != 2);
@@ -85,7 +85,7 @@ fn a_shard_is_complete_when_all_nodes_have_replied_or_timed_out() {
     work.mark_fetched(2, &[SHARD], &BTreeSet::new(), &cluster);
     work.give_up(&cluster, |node| node != 3, at(2));
     assert_eq!(whole(&work), [], "3 may come up yet");
-    make(&mut cluster, &ClusterChange::Fence { node: 3, incarnation: 1 });
+    make(&mut cluster, &ClusterChange::Fence { node: 3, incarnation: 1, ends_drain: false });
     work.give_up(&cluster, |node| node == 3, at(3));
     assert_eq!(whole(&work), [], "it was fenced, and is here again with all that it had");
     work.give_up(&cluster, |_| false, at(3));
