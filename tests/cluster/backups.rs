@@ -231,3 +231,28 @@ fn a_million_rows_come_back() {
     assert!(output.contains("1,000,002 change(s) made"), "{}", output.lines().rev().take(9).collect::<String>());
     report(&format!("a million rates: {} MB in {saved:?}, and back in {restored:?}", bytes >> 20));
 }
+
+#[test]
+fn backups_and_their_alert_outlive_their_node() {
+    let lab = Lab::shared();
+    let mut cluster = tests::Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
+    cluster.member("ams-1").configure(&format!("[backup]\ndirectory = '{}'", lab.path("backups").display()));
+    cluster.start_all();
+    cluster.wait_formed();
+    cluster.apply("fra-1", OTHER);
+    let backs_up = |cluster: &tests::Cluster<'_>, name: &str| cluster.member(name).cli(&["backup", "now"]).0 == Some(0);
+    wait_until("the first backup", EVERYWHERE, || backs_up(&cluster, "ams-1"));
+    let plan = PathBuf::from(&cluster.member("fra-1").node().data_dir).join("backup-plan");
+    wait_until("the plan is remembered", EVERYWHERE, || plan.exists());
+
+    cluster.kill("ams-1");
+    wait_until("another node backs up", EVERYWHERE, || backs_up(&cluster, "fra-1"));
+    let remove = ["cluster", "remove", "ams-1", "--force"];
+    wait_until("the removal", EVERYWHERE, || cluster.member("fra-1").cli(&remove).0 == Some(0));
+
+    fs::remove_dir_all(lab.path("backups")).expect("the storage is unmounted");
+    cluster.restart("fra-1");
+    cluster.restart("lon-1");
+    wait_until("the alert", EVERYWHERE, || cluster.member("fra-1").metric("tandem_backup_overdue", "") > 0.0);
+    assert!(!backs_up(&cluster, "fra-1") && !lab.path("backups").exists());
+}

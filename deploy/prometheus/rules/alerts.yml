@@ -706,8 +706,8 @@ groups:
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: "The backup of {{ $labels.node }} in {{ $labels.site }} is old or incomplete"
-          description: "`tandem backup now` on that node shows the reason."
+          summary: "{{ $labels.node }} in {{ $labels.site }} reports an old or incomplete backup"
+          description: "`tandem doctor` and `tandem backup now` on that node show the reason."
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#backupoverdue"
       - alert: StorageUnconfirmed
         expr: max by (site, check) (tandem_storage_warnings{check!="backup"}) > 0

@@ -205,7 +205,9 @@ macro_rules! convert {
 ($type:ty, AorBindings) => { $crate::convert_fields!($type, AorBindings, expires grant packed); };
 ($type:ty, AorVersion) => { $crate::convert_fields!($type, AorVersion, epoch incarnation number); };
 ($type:ty, GetSettingsRequest) => { $crate::convert_fields!($type, GetSettingsRequest, ); };
-($type:ty, GetSettingsReply) => { $crate::convert_fields!($type, GetSettingsReply, revision has_history cdr_keep_days cdr_mask_days recording_keep_days sinks bucket is_backup_overdue); };
+($type:ty, GetSettingsReply) => { $crate::convert_fields!($type, GetSettingsReply, revision has_history cdr_keep_days cdr_mask_days recording_keep_days sinks bucket is_backup_overdue backup_plan can_continue_backups); };
+($type:ty, BackupPlan) => { $crate::convert_fields!($type, BackupPlan, owner owner_name every_hours keep deadline_ms directory bucket); };
+($type:ty, BackupBucket) => { $crate::convert_fields!($type, BackupBucket, url region credentials_file ca); };
 ($type:ty, EventRecords) => { $crate::convert_fields!($type, EventRecords, records); };
 ($type:ty, EventRecord) => { $crate::convert_fields!($type, EventRecord, id owner generation holder remaining_ms subscription publication); };
 ($type:ty, EventSubscription) => { $crate::convert_fields!($type, EventSubscription, user entity event dialog); };

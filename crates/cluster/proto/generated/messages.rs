@@ -3522,6 +3522,45 @@ pub struct GetSettingsReply {
     /// Absent if it makes no scheduled backups.
     #[prost(bool, optional, tag = "8")]
     pub is_backup_overdue: ::core::option::Option<bool>,
+    /// Its own plan, or else the one that it remembers. Since protocol 21, like the next field.
+    #[prost(message, optional, tag = "9")]
+    pub backup_plan: ::core::option::Option<BackupPlan>,
+    /// The plan's owner is lost, and this node finds backups at the destination.
+    #[prost(bool, tag = "10")]
+    pub can_continue_backups: bool,
+}
+/// A node's \[backup\] section without secrets, by which other nodes continue its backups.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupPlan {
+    /// The ID and name of that node.
+    #[prost(uint64, tag = "1")]
+    pub owner: u64,
+    #[prost(string, tag = "2")]
+    pub owner_name: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub every_hours: u32,
+    #[prost(uint32, tag = "4")]
+    pub keep: u32,
+    /// When the next backup is overdue, in milliseconds since 1970.
+    #[prost(uint64, tag = "5")]
+    pub deadline_ms: u64,
+    #[prost(string, optional, tag = "6")]
+    pub directory: ::core::option::Option<::prost::alloc::string::String>,
+    /// Absent if the bucket's keys are in node.toml.
+    #[prost(message, optional, tag = "7")]
+    pub bucket: ::core::option::Option<BackupBucket>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupBucket {
+    #[prost(string, tag = "1")]
+    pub url: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub region: ::prost::alloc::string::String,
+    /// Paths, which each node reads on its own disk.
+    #[prost(string, tag = "3")]
+    pub credentials_file: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "4")]
+    pub ca: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The body of an Ask of kind 230, with an empty answer. Of two versions of a record, the one with the higher
 /// `generation`, and then `holder`, wins.

@@ -165,7 +165,7 @@ pub struct Rescue {
 /// A condition that endangers stored data, or keeps retention from working as configured.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StorageWarning {
-    /// `clock`, `retention`, `sinks`, `recordings` or `backup`.
+    /// `clock`, `retention`, `sinks`, `recordings`, `backup` or `state_files`.
     pub check: &'static str,
     /// The condition and its consequence.
     pub what: String,

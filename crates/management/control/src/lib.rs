@@ -7,6 +7,7 @@ mod admission;
 pub mod advice;
 pub mod announcements;
 mod backup_jobs;
+mod backup_plan;
 mod balances;
 pub mod call_control;
 pub mod cdr_search;

@@ -66,7 +66,7 @@ pub struct Control {
     admission: Option<crate::Admission>,
     /// The database that replaces the embedded CDR store, if one is configured.
     external_store: OnceLock<Arc<dyn cdr::Store>>,
-    backup_jobs: OnceLock<Arc<crate::BackupJobs>>,
+    backup_jobs: parking_lot::Mutex<Option<Arc<crate::BackupJobs>>>,
     uptime: parking_lot::Mutex<availability::Uptime>,
     /// Notified once per second with the update of the gauges, which spares an idle node a timer.
     second: tokio::sync::Notify,
@@ -97,7 +97,7 @@ impl Control {
             local,
             admission: None,
             external_store: OnceLock::new(),
-            backup_jobs: OnceLock::new(),
+            backup_jobs: parking_lot::Mutex::default(),
             uptime: parking_lot::Mutex::default(),
             second: tokio::sync::Notify::new(),
         })
@@ -485,7 +485,7 @@ impl ControlPlane for Control {
     }
 
     fn backup_jobs(&self) -> Option<Arc<crate::BackupJobs>> {
-        self.backup_jobs.get().cloned()
+        self.backup_jobs.lock().clone()
     }
 
     fn erasures(&self) -> Vec<cdr_store::Erasure> {

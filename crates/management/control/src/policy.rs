@@ -1,5 +1,9 @@
 //! The storage settings in effect, from the tables and every node's node.toml. Where they differ, data is kept.
 
+mod backups;
+
+use self::backups::{BackupState, PLAN_FILE};
+use crate::backup_plan::BackupPlan;
 use crate::clock::Clock;
 use api::StorageWarning;
 use parking_lot::Mutex;
@@ -18,8 +22,8 @@ const PERIODS: [(&str, u32); 3] = [("cdr_keep_days", 400), ("cdr_mask_days", 0),
 /// The values of [`StorageWarning::check`].
 pub(crate) const CHECKS: [&str; 6] = ["clock", "retention", "sinks", "recordings", "backup", "state_files"];
 /// The state files in `data_dir`, and whether data could expire too early without each.
-const STATE_FILES: [(&str, bool); 4] =
-    [("clock", true), ("retention", true), ("availability", false), ("inventories", false)];
+const STATE_FILES: [(&str, bool); 5] =
+    [("clock", true), ("retention", true), ("availability", false), ("inventories", false), (PLAN_FILE, false)];
 
 /// The keys of node.toml that concern the whole cluster's data.
 #[derive(Clone, Debug, Default)]
@@ -47,6 +51,9 @@ pub(crate) struct Settings {
     sinks: Vec<String>,
     bucket: Option<String>,
     is_backup_overdue: Option<bool>,
+    backup_plan: Option<BackupPlan>,
+    #[serde(default)]
+    can_continue_backups: bool,
 }
 
 proto::convert!(Settings, GetSettingsReply);
@@ -70,8 +77,7 @@ pub(crate) struct Cutoffs {
 pub(crate) struct Policy {
     pub(crate) clock: Clock,
     pub(crate) configured: NodeSettings,
-    /// When this node's next backup is overdue; `None` if it schedules none.
-    pub(crate) backup_deadline: Mutex<Option<Wall>>,
+    pub(crate) backups: Mutex<BackupState>,
     parts: Arc<Parts>,
     has_history: bool,
     data_dir: PathBuf,
@@ -116,9 +122,9 @@ impl Policy {
     pub(crate) fn new(parts: Arc<Parts>, data_dir: &Path, configured: NodeSettings, has_history: bool) -> Self {
         let clock = Clock::new(Arc::clone(&parts), data_dir);
         let remembered = Mutex::new(state_file::load(&data_dir.join("retention")).unwrap_or_default());
+        let (backups, reports) = (Mutex::new(BackupState::load(data_dir)), Mutex::default());
         let (damaged, data_dir) = (Mutex::new(damaged_files(data_dir)), data_dir.to_owned());
-        let (backup_deadline, reports) = Default::default();
-        Self { clock, configured, backup_deadline, parts, has_history, data_dir, remembered, damaged, reports }
+        Self { clock, configured, backups, parts, has_history, data_dir, remembered, damaged, reports }
     }
 
     /// This node's bucket for recordings.
@@ -139,16 +145,12 @@ impl Policy {
         })
     }
 
-    /// `None` if this node schedules no backups.
-    pub(crate) fn is_backup_overdue(&self) -> Option<bool> {
-        self.backup_deadline.lock().map(|deadline| supervise::now().wall > deadline)
-    }
-
     /// This node's report.
     pub(crate) fn settings(&self) -> Settings {
         let view = self.parts.tables.view();
         let [cdr_keep_days, cdr_mask_days, recording_keep_days] = self.own_days(view.tables());
         let sinks = view.tables().sinks().keys().map(ToString::to_string).chain(self.configured.sinks.iter().cloned());
+        let backups = self.backups.lock();
         Settings {
             revision: view.revision,
             has_history: self.has_history,
@@ -157,12 +159,15 @@ impl Policy {
             recording_keep_days,
             sinks: BTreeSet::from_iter(sinks).into_iter().collect(),
             bucket: self.bucket().map(|bucket| bucket.url),
-            is_backup_overdue: self.is_backup_overdue(),
+            is_backup_overdue: backups.is_own_overdue(),
+            backup_plan: backups.plan(),
+            can_continue_backups: backups.can_continue,
         }
     }
 
     /// Stores the reports of other nodes.
     pub(crate) fn update(&self, new: Vec<(NodeId, Settings)>) {
+        self.backups.lock().update(self.parts.cluster.me(), &new);
         let (cluster, mut reports) = (self.parts.cluster.replicated(), self.reports.lock());
         reports.extend(new);
         reports.retain(|node, _| cluster.member(*node).is_some());
@@ -217,6 +222,7 @@ impl Policy {
     /// Saves what must survive a restart, and looks for damaged state files. It blocks.
     pub(crate) fn save(&self) {
         self.clock.save();
+        self.save_backup_plan();
         let damaged = damaged_files(&self.data_dir);
         *self.damaged.lock() = damaged;
         let (shared, old) = (periods_of(self.parts.tables.view().tables()), *self.remembered.lock());
@@ -230,6 +236,7 @@ impl Policy {
     pub(crate) fn warnings(&self) -> Vec<StorageWarning> {
         let (members, view) = (self.members(), self.parts.tables.view());
         let mut warnings = Vec::from_iter(self.clock.warning());
+        warnings.extend(self.orphaned_backup_warning());
         let mut warn = |check, what, fix: &str| warnings.push(StorageWarning { check, what, fix: fix.to_owned() });
         for (path, guards_expiry) in self.damaged.lock().iter() {
             let (effect, fix) = match guards_expiry {
@@ -257,6 +264,7 @@ impl Policy {
             }
         }
         if view.revision > 0
+            && self.is_backup_overdue().is_none()
             && members.iter().all(|(_, it)| it.as_ref().is_some_and(|it| it.is_backup_overdue.is_none()))
         {
             warn("backup", "no node makes scheduled backups".to_owned(), "add [backup] to one node's node.toml");

@@ -168,7 +168,7 @@ pub const MEANINGS: &[(&str, &str, &str, &str)] = &[
         "tandem_backup_overdue",
         "gauge",
         "",
-        "1 if this node's scheduled backup is late by half an interval, incomplete or damaged",
+        "1 if the scheduled backup of this node, or of a lost one, is late by half an interval, incomplete or damaged",
     ),
     ("tandem_sole_copies", "gauge", "kind", "Stored items of this node that no other running node has"),
     (

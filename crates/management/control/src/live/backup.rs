@@ -2,13 +2,15 @@
 
 mod restoring;
 mod source;
+mod substitute;
 mod voicemail;
 
 use super::Control;
 use crate::BackupJobs;
+use crate::backup_plan::BackupPlan;
 use crate::policy::Cutoffs;
 use api::{BackupAction, NewBackupJob, Problem};
-use backups::{Backup, Calls, Config, Day, Manifest};
+use backups::{Backup, Calls, Config, Day, Destination, Manifest};
 use primitives::clock::Wall;
 use raft_store::Signature;
 use std::io;
@@ -49,23 +51,12 @@ pub(super) struct Worker {
 }
 
 /// Fails with the invalid key of `[backup]`, and what is wrong with it.
-pub(super) fn service(
-    control: &Arc<Control>,
-    config: &Config,
-    parts: Vec<Part>,
-) -> Result<Service, (&'static str, String)> {
-    let destination = config.destination()?;
-    let mut worker = Worker {
-        control: Arc::clone(control),
-        parts,
-        jobs: Arc::clone(control.backup_jobs.get_or_init(|| Arc::new(BackupJobs::new(destination)))),
-        runtime: tokio::runtime::Handle::current(),
-        every_ms: u64::from(config.every_hours) * 3_600_000,
-        keep: config.keep as usize,
-        last_made: None,
-        last_attempt: None,
-        is_damaged: false,
-    };
+pub(super) fn service(control: &Arc<Control>, config: Option<&Config>) -> Result<Service, (&'static str, String)> {
+    let Some(config) = config else { return Ok(substitute::service(control)) };
+    let mut worker = Worker::new(control, config, config.destination()?, tokio::runtime::Handle::current());
+    let plan = BackupPlan::new(control.parts.cluster.me(), control.local.name.clone(), config);
+    control.local.policy.backups.lock().own = Some(plan);
+    *control.backup_jobs.lock() = Some(Arc::clone(&worker.jobs));
     worker.expect_backup_after(supervise::now().wall);
     Ok(Service::repeating("backup", move || {
         worker.schedule();
@@ -84,6 +75,20 @@ fn join<T>(task: JoinHandle<T>) -> io::Result<T> {
 }
 
 impl Worker {
+    fn new(control: &Arc<Control>, config: &Config, destination: Destination, runtime: tokio::runtime::Handle) -> Self {
+        Self {
+            control: Arc::clone(control),
+            parts: super::copies::backup_parts(),
+            jobs: Arc::new(BackupJobs::new(destination)),
+            runtime,
+            every_ms: u64::from(config.every_hours) * 3_600_000,
+            keep: config.keep as usize,
+            last_made: None,
+            last_attempt: None,
+            is_damaged: false,
+        }
+    }
+
     /// Runs a step on the node's runtime, and waits for it.
     fn wait<T: Send + 'static>(&self, step: impl Future<Output = T> + Send + 'static) -> io::Result<T> {
         join(self.runtime.spawn(step))
@@ -100,8 +105,7 @@ impl Worker {
 
     /// Sets when the next backup is overdue. It has half an interval to finish.
     fn expect_backup_after(&self, last: Wall) {
-        *self.control.local.policy.backup_deadline.lock() =
-            (self.every_ms > 0).then(|| Wall(last.0 + self.every_ms * 3 / 2));
+        self.control.local.policy.backups.lock().set_deadline(Wall(last.0 + self.every_ms * 3 / 2));
     }
 
     fn note(&mut self, manifest: &Manifest) {

@@ -71,8 +71,8 @@ impl Services {
         let mut replicating = history::services(control, node.options().file_every).map_err(io::Error::other)?;
         replicating.extend(events::services(control));
         replicating.extend(copies::services(control, &node.options().data_dir));
-        let backup = options.backup.map(|config| backup::service(control, config, copies::backup_parts())).transpose();
-        replicating.extend(backup.map_err(|(key, what)| io::Error::other(format!("{key}: {what}")))?);
+        let backup = backup::service(control, options.backup);
+        replicating.push(backup.map_err(|(key, what)| io::Error::other(format!("{key}: {what}")))?);
 
         let parts = || Arc::clone(&control.parts);
         let mut local = vec![
