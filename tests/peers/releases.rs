@@ -108,6 +108,11 @@ fn data_format_14_opens_whole() {
     opens_whole("8a82cc3c");
 }
 
+#[test]
+fn data_format_15_opens_whole() {
+    opens_whole("d32e1064");
+}
+
 /// Whether `now` has every value of `then`. Objects may have gained fields.
 fn keeps(now: &Value, then: &Value) -> bool {
     match (now, then) {
@@ -121,7 +126,7 @@ fn keeps(now: &Value, then: &Value) -> bool {
 
 #[test]
 fn invoices_since_data_format_9_are_unchanged() {
-    for release in ["c93a90f5", "e2cd7003", "7e5c8b32", "6a759a1e", "51aa3cb2", "8a82cc3c"] {
+    for release in ["c93a90f5", "e2cd7003", "7e5c8b32", "6a759a1e", "51aa3cb2", "8a82cc3c", "d32e1064"] {
         let lab = Lab::shared();
         unpack(&lab, release);
         let issued = std::fs::read(lab.path("invoice.json")).expect("unpacked");
