@@ -199,6 +199,10 @@ impl Credit {
         let now = supervise::now();
         self.work(&wallet, now, |state| {
             self.follow(account, state, &row, now);
+            if state.member.sequence() == 0 {
+                // The size of the first request depends on the free credit.
+                self.refresh(account, state, now);
+            }
             let day = self.today(state, now);
             match state.member.reserve(now.mono, day, want) {
                 Reserve::Taken(reservation) => Reserved::Now(reservation),

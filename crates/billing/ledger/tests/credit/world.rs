@@ -184,6 +184,10 @@ impl World {
                 if node.up && node.member.poll_timeout().is_some_and(|at| at <= now) {
                     node.member.handle_timeout(now);
                 }
+                // Far more often than in a node, so that reviews coincide with faults.
+                if node.up && at_once == 0 {
+                    node.member.review(now);
+                }
                 self.perform(id);
             }
             if let Some(first) = self.events.first_entry().filter(|first| first.key().0 <= self.now) {
