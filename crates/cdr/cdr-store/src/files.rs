@@ -112,7 +112,7 @@ impl CsvFiles {
                 })?;
             }
             write(&rows)?;
-            state_file::replace(history.join(ADDED), latest.to_string()).map_err(failed)?;
+            state_file::replace(&history.join(ADDED), latest.to_string()).map_err(failed)?;
             tracing::info!(files = added.len(), "history: loaded the CDR files that were added");
         }
         *state = Additions { seen: Vec::new(), rounds_to_wait: names.len() / FILES_PER_ROUND };
