@@ -166,13 +166,15 @@ fn a_nodes_self_description_is_bounded() {
 fn a_written_cluster_is_read_again_and_a_crooked_one_is_refused() {
     let mut cluster = cluster(&["a", "b", "wc"]);
     settle(&mut cluster);
-    let bytes = postcard::to_stdvec(&cluster).unwrap();
-    assert_eq!(postcard::from_bytes::<Cluster>(&bytes).unwrap(), cluster);
+    let bytes = serde_json::to_vec(&cluster).unwrap();
+    assert_eq!(serde_json::from_slice::<Cluster>(&bytes).unwrap(), cluster);
+    let drained = fenced_during_drain(21);
+    assert_eq!(serde_json::from_slice::<Cluster>(&serde_json::to_vec(&drained).unwrap()).unwrap(), drained);
     let short = Cluster { shards: cluster.shards[1..].to_vec(), ..cluster.clone() };
-    assert!(postcard::from_bytes::<Cluster>(&postcard::to_stdvec(&short).unwrap()).is_err());
+    assert!(serde_json::from_slice::<Cluster>(&serde_json::to_vec(&short).unwrap()).is_err());
     let mut foreign = cluster.clone();
     foreign.members.insert(2, cluster.members[&1].clone());
-    assert!(postcard::from_bytes::<Cluster>(&postcard::to_stdvec(&foreign).unwrap()).is_err());
+    assert!(serde_json::from_slice::<Cluster>(&serde_json::to_vec(&foreign).unwrap()).is_err());
 }
 
 fn any_member() -> impl Strategy<Value = Member> {
