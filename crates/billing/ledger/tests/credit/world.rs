@@ -177,6 +177,9 @@ impl World {
         while let Some(next) = self.next().filter(|at| *at <= until) {
             at_once = if next > self.now { 0 } else { at_once + 1 };
             assert!(at_once < 20_000, "something is due for ever");
+            // With faults, reviews are far more frequent than in a node, so that the two coincide.
+            let review_interval = if self.lost > 0 { 100 * MILLI } else { 60 * SECOND };
+            let is_review_due = next / review_interval > self.now / review_interval;
             self.now = self.now.max(next);
             let now = self.clock();
             for id in 0..self.nodes.len() as u64 {
@@ -184,8 +187,7 @@ impl World {
                 if node.up && node.member.poll_timeout().is_some_and(|at| at <= now) {
                     node.member.handle_timeout(now);
                 }
-                // Far more often than in a node, so that reviews coincide with faults.
-                if node.up && at_once == 0 {
+                if node.up && is_review_due {
                     node.member.review(now);
                 }
                 self.perform(id);
