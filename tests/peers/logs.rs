@@ -1,10 +1,11 @@
 //! A node's log never contains called numbers or secrets.
 
 use std::net::UdpSocket;
+use std::time::Duration;
 
 use serde_json::Value;
-use tests::tables::{CALLER, GATEWAY, Tables};
-use tests::{Lab, Node, Sipp};
+use tests::tables::{CALLER, GATEWAY, PORT, Tables};
+use tests::{Agent, Lab, Node, Sipp};
 
 /// Called, answered.
 const ANSWERED: &str = "447700900981";
@@ -23,6 +24,7 @@ const SECRETS: [&str; 2] = ["s3cret-of-branch", "guess-of-nobody"];
 
 /// A host that no table names.
 const STRANGER: u8 = 40;
+const SIP_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn tables(lab: &Lab) -> Tables {
     let trunk = format!(
@@ -66,14 +68,15 @@ fn no_number_and_no_secret_is_logged() {
     let lab = Lab::shared();
     let mut node = Node::start(&lab, &tables(&lab));
     misbehave(&lab, &node);
-    let callee = Sipp::new(&lab, GATEWAY, "callee").set("ring", "0").serve(1);
-    let caller = Sipp::new(&lab, CALLER, "caller").args(&["-d", "60000"]).call(&node.sip(), ORPHANED);
-    node.wait_metric("tandem_calls_active", "direction=\"ingress\"", |count| count == 1.0);
+    let (caller, callee) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT));
+    caller.dial(&node.sip(), ORPHANED, SIP_TIMEOUT).expect("answered");
+    assert!(callee.talks(1, SIP_TIMEOUT));
     let first = node.log();
     node.kill();
-    caller.kill();
-    callee.kill();
     node.restart_with(&["--log", "json"]);
+    // An unanswered BYE would be retransmitted to the next peers at these addresses.
+    assert!(caller.talks(0, SIP_TIMEOUT) && callee.talks(0, SIP_TIMEOUT));
+    drop((caller, callee));
     node.wait_cdrs(4);
     misbehave(&lab, &node);
     let second = node.log();

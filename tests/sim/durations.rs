@@ -1,56 +1,70 @@
-//! Compares each billed duration with the time for which the call's parties were connected, by the simulation's clock.
+//! Compares the CDRs with the carrier's log of answered legs, by the simulation's clock.
 
-use crate::clocks::FAST;
-use crate::parties::Parties;
+use std::collections::BTreeSet;
 use std::time::Duration;
+
 use tests::Cdr;
 
+use crate::clocks::FAST;
+use crate::parties::{Kind, Parties};
+
 /// The latency of the answer and the BYE, with one retransmission.
-const SIGNALLING: Duration = Duration::from_millis(700);
-/// A call that ends during a failure is billed up to its last heartbeat.
-const HEARTBEAT: Duration = Duration::from_secs(1);
+const CALM_TOLERANCE: Duration = Duration::from_millis(700);
+/// The tolerance for a call that a fault has affected.
+const FAULT_TOLERANCE: Duration = Duration::from_secs(2);
 /// How long a failure affects calls after it has ended.
 const AFTERMATH: Duration = Duration::from_secs(2);
 
-/// The number of calls that were compared, and those that were billed for too long or too short a time.
+/// The legs that the carrier answered and that have no row. A leg that had audio needs an answered one.
+pub(crate) fn unrecorded_legs(rows: &[Cdr], parties: &Parties) -> Vec<String> {
+    let ended = parties.talking.ended.borrow();
+    let legs = ended.values().map(|(party, _)| party).filter(|party| party.kind == Kind::Callee);
+    let unrecorded = legs.filter(|leg| {
+        !rows.iter().any(|row| row.egress_call_id == leg.call_id && (row.is_answered() || leg.peer.is_none()))
+    });
+    unrecorded.take(3).map(|leg| format!("an answered leg has no row: {leg:?}")).collect()
+}
+
+/// The number of calls that were compared, and those that were billed twice, or for too long or too short a time.
 pub(crate) fn compare(rows: &[Cdr], parties: &Parties) -> (usize, Vec<String>) {
-    let (ended, mut compared, mut faults) = (parties.talking.ended.borrow(), 0, Vec::new());
-    let is_disturbed = |at: Duration| !parties.trouble_within(at.saturating_sub(AFTERMATH)..at + SIGNALLING).is_zero();
-    for row in rows.iter().filter(|row| row.last && row.is_answered()) {
+    let (ended, mut sold, mut faults) = (parties.talking.ended.borrow(), BTreeSet::new(), Vec::new());
+    let mut ids = BTreeSet::new();
+    for row in rows.iter().filter(|row| row.is_answered() && !row.sell_amount.is_empty() && ids.insert(&row.id)) {
         let (Some((caller, caller_end)), Some((callee, callee_end))) =
             (ended.get(&row.ingress_call_id), ended.get(&row.egress_call_id))
         else {
             continue;
         };
+        if row.duration_ms > Some(0) && !sold.insert(&row.ingress_call_id) {
+            faults.push(format!("{} is charged twice", row.ingress_call_id));
+        }
         let (answer, hangup) = (caller.connected.max(callee.connected), *caller_end.min(callee_end));
-        let is_estimated = ["ended_while_down", "process_died"].contains(&row.reason.as_str());
-        // A BYE that cannot reach the call's node leaves the other party connected.
-        let end = if is_disturbed(hangup) && !is_estimated { *caller_end.max(callee_end) } else { hangup };
-        let most =
-            end.saturating_sub(caller.connected.min(callee.connected)).mul_f64(1.0 + FAST as f64 / 1e6) + SIGNALLING;
-        // Time without audio need not be billed, nor time that only an isolated or failed node has seen.
-        let heard = caller.heard.min(hangup);
-        let unseen = if is_estimated && is_disturbed(heard) {
-            parties.trouble_within(answer..heard) + HEARTBEAT
-        } else {
-            Duration::ZERO
-        };
-        let least = heard.saturating_sub(answer + unseen + SIGNALLING);
-        let billed = Duration::from_millis(row.duration_ms.unwrap_or_default());
-        compared += 1;
-        let (audio, connected) = (heard.saturating_sub(answer), hangup.saturating_sub(answer));
-        tracing::debug!(call = %row.ingress_call_id, ?billed, ?audio, ?connected, reason = %row.reason, "duration");
+        let is_calm = parties.trouble_within(answer.saturating_sub(AFTERMATH)..hangup + CALM_TOLERANCE).is_zero();
+        let tolerance = if is_calm { CALM_TOLERANCE } else { FAULT_TOLERANCE };
+        // A BYE that is lost between a party and a node leaves the other party connected, as on any switch.
+        let is_bye_delayed =
+            row.reason == "bye" && parties.had_outage(caller.target.ip(), &(hangup..hangup + CALM_TOLERANCE));
+        let end = if is_bye_delayed { *caller_end.max(callee_end) } else { hangup };
+        let connected = end.saturating_sub(caller.connected.min(callee.connected));
+        let most = connected.mul_f64(1.0 + FAST as f64 / 1e6) + tolerance;
+        // The time after the last audio need not be billed.
+        let least = callee.heard.min(hangup).saturating_sub(answer + tolerance);
+        let correction = rows.iter().filter(|it| it.corrects == row.id).max_by_key(|it| it.attempt);
+        let billed_ms = correction.map_or(row.duration_ms, |correction| correction.corrected_duration_ms);
+        let billed = Duration::from_millis(billed_ms.unwrap_or_default());
         if !(least..=most).contains(&billed) {
             faults.push(format!(
-                "{} is billed for {billed:?} instead of {least:?} to {most:?} by {} ({:?}): caller {:?}, callee {:?}",
+                "{} is billed for {billed:?} instead of {least:?} to {most:?} by {} ({:?}, {}): caller {:?}, callee {} {:?}",
                 row.ingress_call_id,
                 row.node,
-                row.reason,
+                correction.unwrap_or(row).reason,
+                correction.unwrap_or(row).id,
                 caller.connected..*caller_end,
+                callee.call_id,
                 callee.connected..*callee_end
             ));
         }
     }
     faults.truncate(3);
-    (compared, faults)
+    (sold.len(), faults)
 }

@@ -1,7 +1,7 @@
 //! The user agents of one partner on one socket: a `testkit` agent per call, optionally behind NAT.
 
 use crate::event_log;
-use crate::parties::{Kind, Party, Talking};
+use crate::parties::{Kind, Party, Talking, Unanswered};
 use crate::wire::Datagram;
 use bytes::Bytes;
 use primitives::clock::{Instant, Now, Wall};
@@ -16,6 +16,8 @@ use testkit::Agent;
 const KEPT: Duration = Duration::from_secs(60);
 /// The polling interval for agents when nothing arrives.
 const IDLE: Duration = Duration::from_millis(200);
+/// Every callee answers within this time, even if it is called twice.
+const LONGEST_RINGING: Duration = Duration::from_secs(12);
 
 /// One party of one call.
 pub(crate) struct Line {
@@ -24,6 +26,8 @@ pub(crate) struct Line {
     /// The hosts that it has sent to. A NAT lets in no other (address-dependent filtering, RFC 4787 §5).
     contacted: BTreeSet<IpAddr>,
     active: Instant,
+    /// When its first message was sent, and to which node.
+    first: Option<(Duration, IpAddr)>,
 }
 
 /// See the module.
@@ -110,7 +114,10 @@ impl Exchange {
             }
         }
         let Some(line) = self.lines.get_mut(call_id) else { return };
-        if line.admits(from) {
+        // A party that has hung up no longer has the dialog (RFC 3261 §15.1.1).
+        if line.admits(from) && line.agent.seen.ended && message.is_request() && message.method() == Method::Options {
+            let _ = self.socket.try_send(&Builder::response(&message, 481, None, "").finish(), from);
+        } else if line.admits(from) {
             tracing::debug!(call_id, %from, "gets {}", summary(&bytes));
             line.agent.receive(now, from, bytes);
             // A failure response ends all early dialogs (RFC 3261 §12.3).
@@ -132,7 +139,7 @@ fn summary(message: &[u8]) -> String {
 
 impl Line {
     const fn new(agent: Agent, kind: Kind, now: Now) -> Self {
-        Self { agent, kind, contacted: BTreeSet::new(), active: now.mono }
+        Self { agent, kind, contacted: BTreeSet::new(), active: now.mono, first: None }
     }
 
     fn admits(&self, from: SocketAddr) -> bool {
@@ -145,14 +152,27 @@ impl Line {
         for (peer, bytes) in self.agent.drain() {
             tracing::debug!(call_id, to = %peer, "sends {}", summary(&bytes));
             self.contacted.insert(peer.ip());
+            self.first.get_or_insert((event_log::now(), peer.ip()));
             // A lost message is sent again by its transaction.
             let _ = socket.try_send(&bytes, peer);
         }
         let (port, now) = (self.agent.script.port, event_log::now());
+        let (seen, Some((invited, node))) = (&self.agent.seen, self.first) else { return };
+        let (status, mut unanswered) = (seen.finals.first().copied(), talking.unanswered.borrow_mut());
+        if status == Some(200) {
+            unanswered.remove(call_id);
+        } else if seen.provisionals.contains(&180)
+            && self.kind != Kind::Thief
+            && unanswered.get(call_id).is_none_or(|call| call.status.is_none())
+        {
+            let period = invited..status.map_or(invited + LONGEST_RINGING, |_| now);
+            unanswered.insert(call_id.to_owned(), Unanswered { node, period, status });
+        }
         let target = self.agent.media_target().filter(|_| self.agent.is_talking());
         let (mut ended, mut talking) = (talking.ended.borrow_mut(), talking.up.borrow_mut());
         let Some(target) = target else {
-            ended.extend(talking.remove(&port).map(|party| (call_id.to_owned(), (party, now))));
+            let is_cut = seen.requests.contains(&Method::Bye) || seen.timeouts > 0;
+            ended.extend(talking.remove(&port).map(|party| (call_id.to_owned(), (Party { is_cut, ..party }, now))));
             return;
         };
         let new = || Party {
@@ -163,8 +183,13 @@ impl Line {
             signalled: now,
             heard: now,
             gives_up: false,
+            peer: None,
+            invited,
+            nodes: BTreeSet::from([node]),
+            is_cut: false,
         };
         let party = talking.entry(port).or_insert_with(new);
+        party.nodes.insert(target.ip());
         if party.target != target {
             (party.target, party.signalled) = (target, now);
         }

@@ -75,6 +75,8 @@ pub(crate) enum FaultAction {
     SetClock(usize, i64),
     /// Nothing passes between a node and the partners; its links to other nodes stay.
     LoseUplink(usize),
+    /// Nothing passes between a node and the PBX.
+    LosePbx(usize),
     /// An operator drains a node, or undrains it.
     Drain(usize, bool),
     /// The PBX and the office each place a call at every node, and stay on the line.
@@ -187,6 +189,7 @@ impl fmt::Display for FaultAction {
             Self::Lose(share) => write!(f, "lose {share} of 10000"),
             Self::SetClock(node, ahead_ms) => write!(f, "the clock of {node} is set {ahead_ms} ms ahead"),
             Self::LoseUplink(node) => write!(f, "{node} loses its uplink"),
+            Self::LosePbx(node) => write!(f, "{node} loses the PBX"),
             Self::Drain(node, true) => write!(f, "drain {node}"),
             Self::Drain(node, false) => write!(f, "undrain {node}"),
             Self::PlaceLongCalls => f.write_str("place long calls"),

@@ -267,13 +267,13 @@ impl Running {
 
     /// Whether all its records are in files.
     pub(crate) fn has_written(&self) -> bool {
-        self.parts.cdr.pending() == 0 && self.parts.cdr.waiting_len() == 0
+        self.parts.cdr.pending() == 0 && self.parts.cdr.observations_len() == 0
     }
 
-    /// The media timeout of a relay session has run out; it has had no packet for `quiet`.
-    pub(crate) fn time_out_media(&self, session: relay::SessionId, quiet: Duration) {
+    /// Makes a relay session emit an event.
+    pub(crate) fn emit_media_event(&self, session: relay::SessionId, event: relay::Event) {
         let _entered = self.runtime.enter();
-        self.parts.relay.emit_null_event(session, relay::Event::Silence { quiet });
+        self.parts.relay.emit_null_event(session, event);
     }
 
     /// Drains the node or undrains it, as an operator does.

@@ -26,9 +26,9 @@ pub(crate) struct Network {
     /// Machines that are off.
     dark: BTreeSet<usize>,
     applied: BTreeMap<(usize, usize), LinkState>,
-    /// Nodes that no partner reaches, and those of which turmoil knows that.
-    offline: BTreeSet<usize>,
-    applied_offline: BTreeSet<usize>,
+    /// The nodes and partners that do not reach each other, and those of which turmoil knows that.
+    offline: BTreeSet<(usize, IpAddr)>,
+    applied_offline: BTreeSet<(usize, IpAddr)>,
 }
 
 impl Network {
@@ -38,11 +38,19 @@ impl Network {
     }
 
     pub(crate) fn lose_uplink(&mut self, node: usize) {
-        self.offline.insert(node);
+        self.offline.extend(self.partners.iter().map(|partner| (node, *partner)));
+    }
+
+    pub(crate) fn lose_partner(&mut self, node: usize, partner: IpAddr) {
+        self.offline.insert((node, partner));
+    }
+
+    pub(crate) fn reaches(&self, node: usize, partner: IpAddr) -> bool {
+        !self.offline.contains(&(node, partner))
     }
 
     pub(crate) fn has_uplink(&self, node: usize) -> bool {
-        !self.offline.contains(&node)
+        self.partners.iter().all(|partner| self.reaches(node, *partner))
     }
 
     /// Whether any link is cut or held.
@@ -116,11 +124,9 @@ impl Network {
 
     /// Applies pending changes to turmoil.
     pub(crate) fn apply_pending(&mut self, sim: &Sim<'_>) {
-        for node in self.offline.symmetric_difference(&self.applied_offline) {
-            let (host, has_uplink) = (self.hosts[*node], self.has_uplink(*node));
-            for partner in self.partners.iter().copied() {
-                if has_uplink { sim.repair(host, partner) } else { sim.partition(host, partner) }
-            }
+        for (node, partner) in self.offline.symmetric_difference(&self.applied_offline).copied() {
+            let host = self.hosts[node];
+            if self.reaches(node, partner) { sim.repair(host, partner) } else { sim.partition(host, partner) }
         }
         self.applied_offline.clone_from(&self.offline);
         let places = 0..self.hosts.len();

@@ -5,6 +5,8 @@
 
 use crate::fleet::Fleet;
 use crate::network::Network;
+use crate::partners::{CARRIER, OFFICE, PBX, THIEF};
+use crate::run::partner;
 use relay::{SessionId, StillSession};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +41,14 @@ pub(crate) struct Party {
     pub(crate) heard: Duration,
     /// Makes its user agent hang up.
     pub(crate) gives_up: bool,
+    /// The Call-ID of the party that it last heard.
+    pub(crate) peer: Option<String>,
+    /// When its INVITE was sent.
+    pub(crate) invited: Duration,
+    /// The node of that INVITE, and those that it has sent audio to.
+    pub(crate) nodes: BTreeSet<IpAddr>,
+    /// The call ended with a BYE from a node, or because no ACK came.
+    pub(crate) is_cut: bool,
 }
 
 impl fmt::Debug for Party {
@@ -62,6 +72,17 @@ pub(crate) enum Kind {
     Callee,
 }
 
+impl Kind {
+    const fn address(self) -> &'static str {
+        match self {
+            Self::Caller | Self::LongCaller => PBX,
+            Self::NatCaller => OFFICE,
+            Self::Thief => THIEF,
+            Self::Callee => CARRIER,
+        }
+    }
+}
+
 /// The parties' own view of their calls. Their user agents keep it current.
 #[derive(Default)]
 pub(crate) struct Dialogs {
@@ -69,6 +90,17 @@ pub(crate) struct Dialogs {
     pub(crate) up: RefCell<BTreeMap<u16, Party>>,
     /// The parties whose call has ended, and when, by Call-ID.
     pub(crate) ended: RefCell<BTreeMap<String, (Party, Duration)>>,
+    /// The callers that have heard ringing and no answer, by Call-ID.
+    pub(crate) unanswered: RefCell<BTreeMap<String, Unanswered>>,
+}
+
+/// A call that has rung. Every callee answers, and no caller cancels.
+#[derive(Debug)]
+pub(crate) struct Unanswered {
+    pub(crate) node: IpAddr,
+    /// From the INVITE to the failure response, if any.
+    pub(crate) period: Range<Duration>,
+    pub(crate) status: Option<u16>,
 }
 
 pub(crate) type Talking = Rc<Dialogs>;
@@ -77,10 +109,14 @@ pub(crate) type Talking = Rc<Dialogs>;
 #[derive(Default)]
 pub(crate) struct Parties {
     pub(crate) talking: Talking,
-    /// Those that had audio at the last look.
-    hearing: BTreeSet<u16>,
+    /// Those that had audio at the last look, and the Call-ID of its sender.
+    hearing: BTreeMap<u16, String>,
+    /// The times at which a node was down, missed a partner or was told to end its calls.
+    outages: BTreeSet<(IpAddr, Duration)>,
     /// When each relay session last got a packet, and how often it has timed out since.
     sessions: BTreeMap<(IpAddr, SessionId), (Duration, u32)>,
+    /// When each side last sent to a relay address that serves the caller with this port.
+    last_packets: BTreeMap<(SocketAddr, Option<u16>), [Option<Duration>; 2]>,
     /// When each node last died.
     deaths: BTreeMap<IpAddr, Duration>,
     /// When the network was last impaired.
@@ -93,6 +129,35 @@ impl Parties {
     /// The process of a node has ended.
     pub(crate) fn note_death(&mut self, node: IpAddr, now: Duration) {
         self.deaths.insert(node, now);
+        self.note_outage(node, now);
+    }
+
+    /// A node cannot serve its parties at this time. The state of its links to other nodes plays no part.
+    pub(crate) fn note_outage(&mut self, node: IpAddr, now: Duration) {
+        self.outages.insert((node, now));
+    }
+
+    /// Whether a node had such an outage.
+    pub(crate) fn had_outage(&self, node: IpAddr, period: &Range<Duration>) -> bool {
+        self.outages.range((node, period.start.saturating_sub(IN_FLIGHT))..=(node, period.end)).next().is_some()
+    }
+
+    /// The calls that failed or were hung up although no party wanted that, and their nodes reached both parties.
+    pub(crate) fn harmed(&self) -> Vec<String> {
+        let (ended, unanswered) = (self.talking.ended.borrow(), self.talking.unanswered.borrow());
+        let is_harmed = |(party, end): &&(Party, Duration)| {
+            let peer = party.peer.as_ref().and_then(|peer| ended.get(peer));
+            let mut both = std::iter::once(party).chain(peer.map(|(peer, _)| peer));
+            let is_excused = |it: &Party| {
+                it.kind == Kind::Thief || it.nodes.iter().any(|node| self.had_outage(*node, &(it.invited..*end)))
+            };
+            party.is_cut
+                && peer.is_none_or(|(peer, peer_end)| peer.is_cut || *peer_end > *end + IN_FLIGHT)
+                && !both.any(is_excused)
+        };
+        let cut = ended.values().filter(is_harmed).map(|(party, end)| format!("hung up at {end:?}: {party:?}"));
+        let failed = unanswered.iter().filter(|(_, call)| !self.had_outage(call.node, &call.period));
+        failed.map(|(id, call)| format!("{id} rang and was not connected: {call:?}")).chain(cut).take(3).collect()
     }
 
     /// The network was impaired or a node was down during this step.
@@ -113,15 +178,24 @@ impl Parties {
         if network.is_impaired() {
             self.impaired = now;
         }
+        for (place, seat) in fleet.seats.iter().enumerate() {
+            if !network.has_uplink(place) {
+                self.note_outage(seat.node.ip(), now);
+            }
+        }
         self.pass_audio(fleet, network, now);
         let mut faults = Vec::new();
         for (port, party) in self.talking.up.borrow_mut().iter_mut() {
-            if self.hearing.contains(port) {
-                party.heard = now;
+            if let Some(peer) = self.hearing.get(port) {
+                (party.heard, party.peer) = (now, Some(peer.clone()));
             }
             let silence = now.saturating_sub(party.heard.max(self.impaired));
             // A call can die with its node: its backup failed too, or only that node could pass the party's NAT.
-            if self.deaths.get(&party.target.ip()).is_some_and(|died| *died + IN_FLIGHT >= party.signalled) {
+            if self
+                .deaths
+                .get(&party.target.ip())
+                .is_some_and(|died| *died + IN_FLIGHT >= party.peer.as_ref().map_or(party.invited, |_| party.signalled))
+            {
                 party.gives_up = silence > GIVES_UP;
             } else if silence > STRANDED {
                 faults.push(format!("neither audio nor a BYE for {STRANDED:?}: {party:?}"));
@@ -135,21 +209,30 @@ impl Parties {
         let (talking, before) = (self.talking.up.borrow(), std::mem::take(&mut self.sessions));
         self.hearing.clear();
         for (seat, running) in fleet.up() {
-            let has_uplink = network.has_uplink(fleet.place(&seat.node.name));
-            for StillSession { id, local, remote_ports } in running.parts.relay.still_sessions() {
-                let sends = |port: &u16, side: usize| talking.get(port).is_some_and(|it| it.target == local[side]);
-                let senders = [0, 1].map(|side| remote_ports[side].filter(|port| has_uplink && sends(port, side)));
+            let reaches = |party: &Party| network.reaches(fleet.place(&seat.node.name), partner(party.kind.address()));
+            for StillSession { id, local, remote_ports, awaits_quiet } in running.parts.relay.still_sessions() {
+                let sends = |port: &u16, side: usize| {
+                    talking.get(port).is_some_and(|it| it.target == local[side] && reaches(it))
+                };
+                let senders = [0, 1].map(|side| remote_ports[side].filter(|port| sends(port, side)));
                 if let [Some(caller), Some(callee)] = senders {
-                    self.hearing.extend([caller, callee]);
+                    self.hearing.extend(
+                        [(caller, callee), (callee, caller)].map(|(to, from)| (to, talking[&from].call_id.clone())),
+                    );
                 }
                 let key = (seat.node.ip(), id);
                 let (heard, mut timeouts) =
                     before.get(&key).copied().filter(|_| senders == [None, None]).unwrap_or((now, 0));
                 if now >= heard + MEDIA_TIMEOUT * (timeouts + 1) {
-                    running.time_out_media(id, now - heard);
+                    running.emit_media_event(id, relay::Event::Silence { quiet: now - heard });
                     timeouts += 1;
                 }
                 self.sessions.insert(key, (heard, timeouts));
+                let last = self.last_packets.entry((local[0], remote_ports[0])).or_default();
+                *last = [0, 1].map(|side| senders[side].map(|_| now).or(last[side]));
+                if awaits_quiet {
+                    running.emit_media_event(id, relay::Event::Quiet(last.map(|last| Some(now - last?))));
+                }
             }
         }
     }
@@ -163,7 +246,7 @@ impl Parties {
     pub(crate) fn expect(&self, kind: Kind, count: usize) -> Option<String> {
         let talking = self.talking.up.borrow();
         let of_kind = || talking.iter().filter(|(_, party)| party.kind == kind);
-        let silent: Vec<_> = of_kind().filter(|(port, _)| !self.hearing.contains(port)).collect();
+        let silent: Vec<_> = of_kind().filter(|(port, _)| !self.hearing.contains_key(port)).collect();
         let hearing = of_kind().count() - silent.len();
         (hearing < count).then(|| format!("{hearing} of {count} calls ({kind:?}) have audio; silent: {silent:?}"))
     }

@@ -63,7 +63,7 @@ pub(crate) struct Order {
     pub(crate) stale_reads: bool,
     /// Most disks are put back at once.
     pub(crate) most_put_back: bool,
-    /// Looks for calls with two records or none, whatever the seed and the plan are about.
+    /// Checks the services, whatever the seed and the plan are about.
     pub(crate) records: bool,
 }
 
@@ -133,7 +133,7 @@ fn three_nodes() -> Topology {
 }
 
 /// A peer's turmoil host address.
-fn partner(at: &str) -> std::net::IpAddr {
+pub(crate) fn partner(at: &str) -> std::net::IpAddr {
     outside(at.parse::<std::net::SocketAddr>().expect("an address").ip())
 }
 
@@ -236,35 +236,44 @@ impl Run<'_> {
         }
         // A lost disk may have held a call's only CDR. Otherwise a failed node returns with its CDRs.
         let keeps_all = !about_disks && !order.most_put_back;
-        // Of the drawn runs each eighth looks for them, also of those with five nodes and of those that go on for longer.
+        // Of the drawn runs each eighth checks the services. Their schedules do not allow for a leap of weeks.
         let is_drawn_for_it = order.plan.is_none() && order.seed.is_multiple_of(8);
-        let finds_all = keeps_all && (order.records || scenario.is_some() || is_drawn_for_it);
-        let calls_without_events = if finds_all { self.engage_services() } else { 0 };
+        let has_services =
+            keeps_all && scenario.map_or(order.records || is_drawn_for_it, |it| it != Scenario::LateReturn);
+        let calls_without_events = if has_services { self.engage_services() } else { 0 };
         if self.faults.is_empty() {
             self.all(&script);
         }
         // No new calls are placed, but messages that had not reached that node arrive now.
         let expected = self.calls_with_cdr(scenario);
-        if finds_all {
+        if keeps_all {
             self.restart();
         }
-        let (folder, nodes) = (self.setup.folder.clone(), if finds_all { nodes } else { 0 });
-        let written = self.sim.elapsed() + if finds_all { SILENCE } else { WRITTEN };
+        let (folder, nodes) = (self.setup.folder.clone(), if keeps_all { nodes } else { 0 });
+        let written = self.sim.elapsed() + if keeps_all { SILENCE } else { WRITTEN };
         let has_written = |run: &mut Self| run.fleet.up().count() >= nodes && run.has_written(written);
-        if (about_disks || finds_all) && self.until("the records are in files", has_written) {
+        if (about_disks || keeps_all) && self.until("the records are in files", has_written) {
             let rows = records::rows(&folder);
             self.faults.extend(rows.is_empty().then(|| "there are no records".to_owned()));
-            if finds_all {
+            if keeps_all {
                 self.faults.extend(records::missing(&rows, &expected));
+                self.faults.extend(durations::unrecorded_legs(&rows, &self.parties));
+                self.check_ledger(&rows);
+            }
+            if has_services {
                 self.check_services(&rows, calls_without_events);
             }
+        }
+        // A run that has stopped early leaves calls ringing.
+        if self.faults.is_empty() {
+            self.faults.extend(self.parties.harmed());
         }
         let rows = records::rows(&folder);
         self.faults.extend(records::duplicates(&rows, keeps_all));
         self.faults.extend(records::backwards(&rows));
         let (compared, misbilled) = durations::compare(&rows, &self.parties);
         self.faults.extend(misbilled);
-        self.faults.extend((finds_all && compared == 0).then(|| "no billed duration was compared".to_owned()));
+        self.faults.extend((keeps_all && compared == 0).then(|| "no billed duration was compared".to_owned()));
         let _ = std::fs::remove_dir_all(folder);
         Verdict {
             faults: std::mem::take(&mut self.faults),

@@ -9,6 +9,7 @@ use rand::{Rng, SeedableRng};
 const BEGINS: u64 = 2000;
 /// Of this many seeds with partitions one has a partition of minutes.
 const LONG_OF: u64 = 13;
+const THREE_WEEKS_MS: i64 = 21 * 86_400_000;
 
 /// See the module.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,17 +26,26 @@ pub(crate) enum Scenario {
     Replacement,
     /// A node crashes, and the others have no quorum until its ringing calls are too old to be routed again.
     Outage,
+    /// A site is cut off, and only it reaches the PBX, or any partner.
+    Island,
+    /// A site's links fail every few seconds in one direction or both, while packets are lost and another node crashes.
+    Flapping,
+    /// A node fails, and returns three weeks later.
+    LateReturn,
 }
 
 impl Scenario {
     /// With the name that `--plan` takes.
-    pub(crate) const ALL: [(&str, Self); 6] = [
+    pub(crate) const ALL: [(&str, Self); 9] = [
         ("partitions", Self::Partitions),
         ("drain", Self::Drain),
         ("uplink", Self::Uplink),
         ("successive", Self::Successive),
         ("replacement", Self::Replacement),
         ("outage", Self::Outage),
+        ("island", Self::Island),
+        ("flapping", Self::Flapping),
+        ("late-return", Self::LateReturn),
     ];
 
     /// That of a plan, or else of a seed; most have none.
@@ -48,6 +58,9 @@ impl Scenario {
             (None, 5) => Some(Self::Successive),
             (None, 13) => Some(Self::Replacement),
             (None, 7) if seed % 32 == 23 => Some(Self::Outage),
+            (None, 2) if seed % 32 == 18 => Some(Self::LateReturn),
+            (None, 10) if seed % 32 == 26 => Some(Self::Flapping),
+            (None, 15) => Some(Self::Island),
             (None, _) => None,
         }
     }
@@ -57,6 +70,9 @@ impl Scenario {
         let mut rng = StdRng::seed_from_u64(seed ^ 0x5ce0_a210);
         let mut actions = match self {
             Self::Partitions => partitions(&mut rng, sites, seed.is_multiple_of(LONG_OF)),
+            Self::Island => island(&mut rng, sites),
+            Self::Flapping => flapping(&mut rng, sites),
+            Self::LateReturn => late_return(&mut rng, sites.len()),
             Self::Drain => drain(&mut rng, sites),
             Self::Uplink => uplink(&mut rng, sites),
             Self::Successive => successive(&mut rng, sites.len()),
@@ -64,6 +80,7 @@ impl Scenario {
             Self::Replacement => replacement(&mut rng, sites.len()),
         };
         actions.splice(0..0, [(0, FaultAction::PlaceLongCalls), (BEGINS / 2, FaultAction::RingLong)]).for_each(drop);
+        actions.sort_by_key(|(at, _)| *at);
         let ends_ms = actions.last().map_or(0, |(at, _)| at + 500);
         Script { actions, ends_ms, calm_ms: None }
     }
@@ -170,4 +187,44 @@ fn outage(rng: &mut StdRng, nodes: usize) -> Vec<(u64, FaultAction)> {
     isolated
         .chain([crash, hang_up, (over, FaultAction::Heal), (over + rng.random_range(0..4000), FaultAction::Restart)])
         .collect()
+}
+
+fn island(rng: &mut StdRng, sites: &[&str]) -> Vec<(u64, FaultAction)> {
+    let ((inside, outside), at) = (split(rng, sites), BEGINS + rng.random_range(1000..3000));
+    let cuts = inside.iter().flat_map(|one| outside.iter().map(|other| FaultAction::Cut(*one, *other)));
+    let lose = if rng.random_bool(0.5) { FaultAction::LosePbx } else { FaultAction::LoseUplink };
+    // The longer one outlasts a re-INVITE's retransmissions.
+    let over = at + rng.random_range(3000..8000) + if rng.random_bool(0.3) { 32_000 } else { 0 };
+    let begins = cuts.chain(outside.iter().copied().map(lose)).map(|action| (at, action));
+    begins.chain([(over, FaultAction::Heal)]).collect()
+}
+
+fn flapping(rng: &mut StdRng, sites: &[&str]) -> Vec<(u64, FaultAction)> {
+    let ((inside, outside), mut actions, mut at) = (split(rng, sites), Vec::new(), BEGINS);
+    for _ in 0..6 {
+        let direction = rng.random_range(0..3);
+        let fail = |one, other| match direction {
+            0 => FaultAction::Cut(one, other),
+            1 => FaultAction::Deafen { from: one, to: other },
+            _ => FaultAction::Deafen { from: other, to: one },
+        };
+        actions.extend(inside.iter().flat_map(|one| outside.iter().map(move |other| (at, fail(*one, *other)))));
+        at += rng.random_range(500..2500);
+        actions.extend([(at, FaultAction::Heal), (at, FaultAction::Lose(5))]);
+        at += rng.random_range(200..2000);
+    }
+    let crash = rng.random_range(BEGINS..at);
+    actions.extend([(crash, FaultAction::Crash(outside[0])), (crash + 2000, FaultAction::Restart)]);
+    actions.sort_by_key(|(at, _)| *at);
+    actions
+}
+
+fn late_return(rng: &mut StdRng, nodes: usize) -> Vec<(u64, FaultAction)> {
+    let (failed, at) = (rng.random_range(0..nodes), BEGINS + rng.random_range(1000..3000));
+    // The others restart, as they would in three weeks, so that only their disks know of the failed node's calls.
+    let later = (0..nodes).flat_map(|node| [FaultAction::Crash(node), FaultAction::SetClock(node, THREE_WEEKS_MS)]);
+    let later = later.chain([FaultAction::Restart]).map(|action| (at + 12_000, action));
+    // A slow clock would date calls before the start of the history, and such calls are only reported.
+    let synchronised = (0..nodes).map(|node| (0, FaultAction::SetClock(node, 600_000)));
+    synchronised.chain([(at, FaultAction::PowerOff(failed))]).chain(later).collect()
 }

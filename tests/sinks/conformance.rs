@@ -154,7 +154,12 @@ fn the_embedded_store_conforms() {
     let lab = Lab::shared();
     let options = cdr_store::Options { folder: lab.path("history"), memory: None, is_on: true };
     let store = cdr_store::History::new(options, Box::new(Alone));
-    let files = cdr_store::CsvFiles { folder: lab.dir().to_owned(), escape: cdr_log::csv_cell };
+    let files = cdr_store::CsvFiles {
+        node: String::new(),
+        merge: Box::new(|rows| panic!("no file is added: {rows:?}")),
+        folder: lab.dir().to_owned(),
+        escape: cdr_log::csv_cell,
+    };
     for (_, mut job) in store.jobs(files, || Some(Wall(START))) {
         job();
     }

@@ -40,6 +40,10 @@ pub struct Cdr {
     #[serde(default)]
     pub payer: String,
     #[serde(default)]
+    pub corrects: String,
+    #[serde(default)]
+    pub corrected_duration_ms: Option<u64>,
+    #[serde(default)]
     pub other_charges: String,
     #[serde(default)]
     pub lookups: String,

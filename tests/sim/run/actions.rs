@@ -4,7 +4,7 @@ use super::{FAR_MS, NEAR_MS, Run};
 use crate::faults::FaultAction;
 use crate::fleet::{NodeSlot, Running};
 use crate::parties::Kind;
-use crate::partners::OFFICE_USERS;
+use crate::partners::{OFFICE_USERS, PBX};
 use control::ControlPlane as _;
 use local_cluster::Action;
 use std::rc::Rc;
@@ -20,7 +20,10 @@ impl Run<'_> {
             FaultAction::Panic(node) => {
                 self.fleet.seats[*node].running.borrow().iter().for_each(|it| it.tree.inject_panics())
             }
-            FaultAction::HangUp(node) => self.fleet.seats[*node].running.borrow().iter().for_each(Running::hang_up),
+            FaultAction::HangUp(node) => {
+                self.parties.note_outage(self.fleet.seats[*node].node.ip(), self.sim.elapsed());
+                self.fleet.seats[*node].running.borrow().iter().for_each(Running::hang_up);
+            }
             FaultAction::Remove(node) => self.remove(*node),
             FaultAction::AwaitRecovery => _ = self.until("the cluster has recovered", Self::is_whole),
             FaultAction::Restart => self.restart(),
@@ -52,6 +55,7 @@ impl Run<'_> {
                 self.channels.note_drain();
                 self.network.lose_uplink(*node);
             }
+            FaultAction::LosePbx(node) => self.network.lose_partner(*node, super::partner(PBX)),
             FaultAction::Drain(node, draining) => {
                 if let Some(running) = &*self.fleet.seats[*node].running.borrow() {
                     self.channels.note_drain();

@@ -66,8 +66,8 @@ impl Run<'_> {
             })
     }
 
-    /// Compares ledger, events, history, sink and webhook with the CDR files, and checks the other services.
-    pub(super) fn check_services(&mut self, rows: &[Cdr], calls_without_events: u64) {
+    /// Compares the ledger with the CDR files.
+    pub(super) fn check_ledger(&mut self, rows: &[Cdr]) {
         for account in [ACCOUNT, STOLEN] {
             let charged = records::charged(rows, account);
             self.on_all_nodes("the ledger has charged what the records say", |node| {
@@ -75,6 +75,10 @@ impl Run<'_> {
                     .then(|| format!("{account} paid {} of {charged}", node.charged(account)))
             });
         }
+    }
+
+    /// Compares events, history, sink and webhook with the CDR files, and checks the other services.
+    pub(super) fn check_services(&mut self, rows: &[Cdr], calls_without_events: u64) {
         let number = |row: &Cdr| row.ingress_call_id.trim_start_matches("call-of-").parse::<u64>().expect("a number");
         let recorded = rows.iter().filter(|row| number(row) > calls_without_events);
         let events: Vec<_> =

@@ -30,7 +30,7 @@ pub use slots::{Slot, Slots};
 pub use spawn::spawn;
 pub use status::{Activity, Inspect, Status};
 pub use task::{Task, Work, tasked};
-pub use threads::{Threads, blocking, on_thread_start, simulate_threads, wait_for};
+pub use threads::{Threads, blocking, on_own_thread, on_thread_start, simulate_threads, wait_for};
 pub use tree::{Group, Tree};
 pub use workers::{catch_panic, worker_failed};
 

@@ -54,6 +54,14 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     }
 }
 
+/// Runs `work` on a thread of its own. Unlike with [`blocking`], it may [`wait_for`] other nodes in a simulation too.
+/// Returns `None` if it panics.
+pub async fn on_own_thread<T: Send + 'static>(name: &str, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    let (sender, result) = tokio::sync::oneshot::channel();
+    start(name.to_owned(), move || drop(sender.send(work())));
+    result.await.ok()
+}
+
 /// Blocks this thread until `future` is complete; `None` after `limit`. The future must need no runtime, like a channel
 /// or a task's handle. Unlike tokio's `block_on`, this does not panic while the runtime shuts down.
 pub fn wait_for<T>(limit: Duration, future: impl Future<Output = T>) -> Option<T> {

@@ -79,7 +79,8 @@ impl CallSums {
             if self.groups.len() >= MAX_GROUPS && !self.groups.contains_key(&group) {
                 group = Group { label: Box::default(), class, rate: None };
             }
-            *self.groups.entry(group).or_default() += Sum { usage, continued: charge.is_continued().into() };
+            *self.groups.entry(group).or_default() +=
+                Sum { usage, continued: (charge.is_continued() && !row.is_correction()).into() };
             if let Some(bundle) = charge.bundle() {
                 *self.bundled.entry((bundle.to_owned(), class)).or_default() += usage.amount;
             }

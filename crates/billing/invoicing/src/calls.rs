@@ -102,7 +102,7 @@ impl Calls<'_> {
                     ledger::converted(charge.amount.to_decimal(), self.exchange_rate(row, &charge, &charge.currency))
                 }
             };
-            let usage = Usage { calls: 1, seconds: charge.billed_seconds, amount };
+            let usage = Usage { calls: (!row.is_correction()).into(), seconds: charge.billed_seconds, amount };
             (charge, usage)
         })
     }
@@ -117,7 +117,7 @@ impl Calls<'_> {
         let (only, by) = (vec![(Dimension::Payer, self.account.to_owned())], vec![Dimension::Currency]);
         let query = TotalsQuery { since: span.start, until: span.end, only, by, ..TotalsQuery::default() };
         let groups = self.store.totals(&query)?.groups;
-        if groups.iter().any(|group| group.measures.charges > 0 && group.key.currency != self.currency.as_str()) {
+        if groups.iter().any(|group| group.measures.has_charges() && group.key.currency != self.currency.as_str()) {
             self.scan(span, |_, _, usage| {
                 sum += usage;
                 Ok::<_, cdr::Error>(())

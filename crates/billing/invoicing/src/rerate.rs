@@ -284,8 +284,11 @@ impl Billing<'_> {
 
     /// What a charge would have posted with another tariff.
     fn amount(&self, row: &Cdr, charge: &Charge, tariff: &Tariff) -> Money {
-        let billed = tariff.charge(row.integer(Column::DurationMs).unwrap_or(0));
-        ledger::converted(billed.amount, self.calls().exchange_rate(row, charge, tariff.currency.as_str()))
+        let amount = match charge.terms.as_ref().and_then(|terms| terms.refunded_ms) {
+            Some(refunded_ms) => -tariff.charge(refunded_ms).amount,
+            None => tariff.charge(row.integer(Column::DurationMs).unwrap_or(0)).amount,
+        };
+        ledger::converted(amount, self.calls().exchange_rate(row, charge, tariff.currency.as_str()))
     }
 
     /// The part of a day's change that falls on the calls that a bundle has credited.

@@ -75,18 +75,24 @@ impl UsageSums {
                 continue;
             }
             let day = day_of(account);
-            let sum = self.0.entry((account.clone(), name.clone(), day)).or_insert_with(|| Usage {
+            self.add_usage(&Usage {
                 account: account.clone(),
-                bundle: name.clone(),
+                bundle: name,
                 minutes,
                 day,
-                seconds: 0,
-                amount: Money::ZERO,
+                seconds: billed.seconds,
+                amount,
             });
-            sum.seconds = sum.seconds.saturating_add(billed.seconds);
-            sum.amount += amount;
-            sum.minutes = sum.minutes.max(minutes);
         }
+    }
+
+    /// Adds one charge that a bundle covers.
+    pub fn add_usage(&mut self, usage: &Usage) {
+        let key = (usage.account.clone(), usage.bundle.clone(), usage.day);
+        let sum = self.0.entry(key).or_insert_with(|| Usage { seconds: 0, amount: Money::ZERO, ..usage.clone() });
+        sum.seconds = sum.seconds.saturating_add(usage.seconds);
+        sum.amount += usage.amount;
+        sum.minutes = sum.minutes.max(usage.minutes);
     }
 
     /// The number of sums.

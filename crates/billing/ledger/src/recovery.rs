@@ -20,7 +20,8 @@ pub type DayCharge = (Name, Day, Money);
 #[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum Recovery {
     /// Records which backup is restored, by the time when it was `made`, and stops invoices if it `has_invoicing`.
-    /// It is repeated to add [`Ledger::restored_until`], which releases before protocol 17 ignore.
+    /// It is repeated to add [`Ledger::restored_until`], which releases before protocol 17 ignore. Without a
+    /// `cluster` and a time, it does only that.
     Begin {
         cluster: String,
         made: Wall,
@@ -107,7 +108,7 @@ impl Ledger {
     /// When the newest of the restored backups was made.
     #[must_use]
     pub fn last_restored_backup(&self) -> Option<Wall> {
-        self.times("made").map(|(_, made)| made).max()
+        self.times("made").map(|(_, made)| made).max().filter(|made| made.0 > 0)
     }
 
     /// The counters of one kind, by their cluster or node.

@@ -66,6 +66,8 @@ pub trait Ledger: Cluster {
 
     /// Posts a batch of CDR charges. After an error, the ledger's cursor for the outbox shows whether it took effect.
     fn book(&self, booking: Booking) -> Booked<'_>;
+    /// Moves [`Self::restored_until`] of a lost cluster's node to the present, because its replica has been taken over.
+    fn note_inherited(&self, node: Name) -> Booked<'_>;
 }
 
 /// The number of a node's first CDR row whose charge is not yet posted to the ledger. It never changes once the node is
@@ -247,6 +249,12 @@ impl Progress {
                     found.is_booked || is_restored(&until, &outbox.options.node, &found) == Some(true)
                 })
             })?;
+            if reader.next() > first {
+                tracing::warn!(
+                    rows = reader.next() - first,
+                    "ledger: CDRs from a previous cluster are not charged, because a restore or their replica has covered their time"
+                );
+            }
             Ok::<_, Error>(reader.next())
         });
         skipped.await.map_err(failed)?

@@ -21,6 +21,7 @@ pub(crate) fn of(row: &Row, tariff: &Tariff, pays: bool) -> Option<Terms> {
         jurisdiction: basis.jurisdiction.filter(|_| pays),
         first_rate: tariff.first_rate,
         short_call_fee: Some(tariff.short_calls.fee).filter(|fee| !fee.is_zero()),
+        refunded_ms: None,
         earlier_ms: Some(tariff.earlier_ms).filter(|ms| *ms > 0),
         rated_number: unless(basis.digits, called),
         short_code: pays && basis.is_short_code,

@@ -32,8 +32,10 @@ pub trait Cluster: Send + Sync + 'static {
     /// Sends a query to another node, which responds through [`Handle::receive`](crate::Handle::receive).
     fn ask(&self, node: NodeId, question: Bytes, timeout: Duration) -> Answer<'_>;
 
-    /// Which of a removed node's calls this node has taken over or may still take over.
+    /// Which of these calls this node has taken over or may still take over.
     fn takeover_claims(&self, calls: &[CallId]) -> TakeoverClaims;
+    /// Whether this node carries the call, or has a checkpoint from which it may be taken over.
+    fn has_call(&self, call: CallId) -> bool;
 }
 
 /// Another reachable node.
@@ -55,4 +57,19 @@ pub struct TakeoverClaims {
     pub taken: Vec<CallId>,
     /// Calls whose state the node holds, but whose takeover is undecided.
     pub undecided: Vec<CallId>,
+    /// This crate fills it in. `None` from a node before protocol 21.
+    #[serde(skip)]
+    pub merge: Option<MergeState>,
 }
+
+/// See [`proto::MergeState`].
+#[derive(PartialEq, Debug, Default)]
+pub struct MergeState {
+    pub(crate) busy: Vec<CallId>,
+    pub(crate) published: Vec<CallId>,
+    pub(crate) ranks: Vec<u64>,
+    pub(crate) written: u64,
+    pub(crate) stored: Option<u64>,
+}
+
+proto::convert!(MergeState, MergeState);

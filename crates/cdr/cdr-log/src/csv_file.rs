@@ -128,8 +128,15 @@ impl Line {
     }
 
     fn of(&mut self, own: &Origin, Finished { row, origin, .. }: &Finished) -> &ByteRecord {
-        let Origin { node, site } = origin.as_ref().unwrap_or(own);
         self.columns.clear();
+        match &row.extension.columns[..] {
+            [] => self.format(origin.as_ref().unwrap_or(own), row),
+            values => self.columns.extend(cdr::Cdr::from_values(values).values()),
+        }
+        &self.columns
+    }
+
+    fn format(&mut self, Origin { node, site }: &Origin, row: &Row) {
         self.figure(format_args!("{}-{}", row.call, row.attempt));
         self.figure(format_args!("{}", row.call));
         self.figure(format_args!("{}", row.attempt));
@@ -197,7 +204,6 @@ impl Line {
         self.text(findings.map_or("", |findings| &findings.address));
         self.some(row.extension.is_recorded.then(|| format!("/api/v1/calls/{}/recording/audio", row.call)));
         self.last_columns(row);
-        &self.columns
     }
 
     /// Appends the columns from `sell_deck` on.
@@ -220,6 +226,8 @@ impl Line {
         self.some(schema::E164::of_word(row.extension.packed_did));
         self.text(&row.extension.did_account);
         self.text(&row.extension.caller_shown);
+        // Only a correction has `corrects` and `corrected_duration_ms`.
+        self.columns.extend(["", ""]);
     }
 
     /// Appends the columns from `sell_destination` to `buy_connect_fee`.

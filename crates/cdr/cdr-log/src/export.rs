@@ -12,8 +12,20 @@ use cdr::{Cdr, Column};
 use rust_decimal::Decimal;
 
 /// Columns that reveal nothing about the other party of a call.
-const NEUTRAL: [&str; 10] =
-    ["id", "call_id", "started", "ringing", "answered", "ended", "duration_ms", "sip_code", "q850", "ended_by"];
+const NEUTRAL: [&str; 12] = [
+    "id",
+    "call_id",
+    "started",
+    "ringing",
+    "answered",
+    "ended",
+    "duration_ms",
+    "sip_code",
+    "q850",
+    "ended_by",
+    "corrects",
+    "corrected_duration_ms",
+];
 /// The CDR columns that a customer's export has in addition to `NEUTRAL`. This is an allowlist, so that a new column
 /// stays hidden from customers until it is added here.
 const CUSTOMER: [&str; 17] = [

@@ -17,8 +17,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use supervise::{Service, Sleeper};
 
-/// The [name](FeedOptions::name) under which the embedded CDR store is fed. No configured sink may have it.
-pub const STORE_SINK: &str = "store";
 /// The first and the longest delay before a failed batch is retried.
 const FIRST_RETRY: Duration = Duration::from_millis(250);
 const LONGEST_RETRY: Duration = Duration::from_secs(10);

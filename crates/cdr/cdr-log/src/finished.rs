@@ -2,8 +2,10 @@
 //! ledger" flag and the extension block. Older releases stop reading after the last field they know.
 
 use crate::error::{Error, failed};
+use call::CallId;
 use call::record::{DealTerms, Extension, Row, StoredCharge};
 use call::tail::{Block, Tail};
+use cdr::{Cdr, Column};
 use rating::Deal;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -57,6 +59,16 @@ impl Finished {
         Self { row, origin: None, is_booked: false }
     }
 
+    /// A row that exists only as CSV values: a correction, or a row from a file.
+    pub(super) fn of_columns(call: CallId, columns: &Cdr) -> Self {
+        let extension = Extension { columns: columns.values().map(str::to_owned).collect(), ..Extension::default() };
+        let attempt = columns.get(Column::Attempt).parse().unwrap_or_default();
+        let row =
+            Row { call, attempt, is_final: columns.is_final(), ended: columns.ended(), extension, ..Row::default() };
+        let origin = Origin { node: columns.get(Column::Node).into(), site: columns.get(Column::Site).into() };
+        Self { row, origin: Some(origin), is_booked: false }
+    }
+
     /// The stored form.
     pub(super) fn written(&self) -> Result<Vec<u8>, Error> {
         encode(&self.row, self.origin.as_ref(), self.is_booked).map_err(failed)
@@ -71,7 +83,7 @@ impl Finished {
 /// Encodes a CDR row followed by its optional fields, such as `origin` and `is_booked`. Fields after the last one that
 /// has a value are omitted, and empty fields before it are written as placeholders.
 fn encode(row: &Row, origin: Option<&Origin>, is_booked: bool) -> postcard::Result<Vec<u8>> {
-    let is_booked = is_booked && row.deal.is_some();
+    let is_booked = is_booked && is_priced(row);
     let mut extension = Cow::Borrowed(&row.extension);
     if let Some(deal) = row.deal.as_deref().filter(|deal| !deal.other_charges.is_empty()) {
         extension.to_mut().other_charges = StoredCharge::of(deal);
@@ -96,6 +108,11 @@ fn encode(row: &Row, origin: Option<&Origin>, is_booked: bool) -> postcard::Resu
         bytes = postcard::to_extend(&Block(&*extension), bytes)?;
     }
     Ok(bytes)
+}
+
+/// Whether a row may have charges to post.
+pub(super) fn is_priced(row: &Row) -> bool {
+    row.deal.is_some() || !row.extension.columns.is_empty()
 }
 
 /// Placeholder for the prices of an unpriced CDR. An older release reads it as a call with no payer and no price.

@@ -23,6 +23,7 @@ mod folder;
 mod lag;
 mod log;
 pub mod mirror;
+mod observations;
 mod op;
 mod other_charges;
 mod outbox;
@@ -43,15 +44,16 @@ pub use consumer::Consumer;
 pub use csv_cell::csv_cell;
 pub use csv_file::COLUMNS;
 pub use error::Error;
-pub use feed::{Feed, FeedOptions, STORE_SINK};
+pub use feed::{Feed, FeedOptions};
 pub use folder::MemoryFolder;
 use outbox::Outbox;
 pub use outbox::booked::Scale;
 use outbox::files::Pace;
+pub use outbox::sinks::STORE_SINK;
 use primitives::clock::Instant;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 pub use rejected::{RejectedFile, Sent};
-pub use scale::scale;
+pub use scale::{bundle_of, posted_amount, scale};
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
@@ -95,6 +97,8 @@ pub struct Handle {
     mailbox: ActorHandle<Tick>,
     /// Whether a removed node's CDRs are being taken over.
     is_inheriting: Arc<AtomicBool>,
+    /// The state of merging this node's observations.
+    merger: Arc<observations::Merger>,
     /// How far the charges of this node's CDRs have been posted to the account balances.
     booking: Arc<tokio::sync::Mutex<Progress>>,
     /// The sinks that are being fed.
@@ -104,7 +108,7 @@ pub struct Handle {
 impl Handle {
     /// Opens this node's CDR store. Calls that were active when an earlier process died get their final CDR
     /// (`ended_by = switch`), unless another node took them over. A standalone node writes these CDRs immediately; a
-    /// cluster node first queries the others, see [`Handle::waiting`].
+    /// cluster node first queries the others, see [`Handle::merge_observations`].
     ///
     /// # Errors
     /// [`Error::Storage`] if the directory cannot be opened.
@@ -112,14 +116,9 @@ impl Handle {
         let (alone, file_every) = (options.alone, options.file_every);
         let outbox = Arc::new(Outbox::open(options)?);
         outbox.forget_taken(supervise::now().wall)?;
-        let (orphans, last_beat) = {
-            let mut state = outbox.state();
-            (state.find_orphans()?, state.last_beat()?)
-        };
+        let orphans = outbox.state().find_orphans()?;
         if alone {
             outbox.close_orphans()?;
-        } else {
-            outbox.find_closed(last_beat)?;
         }
         // Write the first heartbeat before any CDR.
         outbox.sync()?;
@@ -134,6 +133,7 @@ impl Handle {
             file_every,
             mailbox: ActorHandle::default(),
             is_inheriting: Arc::default(),
+            merger: Arc::default(),
             booking: Arc::default(),
             feeds: Arc::default(),
         })
@@ -212,16 +212,16 @@ impl Handle {
         nodes.into_iter().all(|node| self.outbox.has_asked(node))
     }
 
-    /// Lists up to `limit` calls for which it is not yet known whether this node or another must finalise the CDR.
+    /// The number of calls of which this node has rows to merge, including calls that continue on another node.
     #[must_use]
-    pub fn waiting(&self, limit: usize) -> Vec<call::CallId> {
-        self.outbox.state().orphans.keys().copied().take(limit).collect()
+    pub fn observations_len(&self) -> usize {
+        self.outbox.state().orphans.len()
     }
 
     /// The number of calls whose open CDR rows are waiting for a decision on which node closes them.
     #[must_use]
     pub fn waiting_len(&self) -> usize {
-        self.outbox.state().orphans.len()
+        self.outbox.state().orphans.values().filter(|rows| rows.iter().any(|row| !row.is_continued)).count()
     }
 
     /// How many times the call had been taken over when this node last handled it; `None` if this node has no undecided
@@ -237,13 +237,18 @@ impl Handle {
         self.outbox.state().waiting_duration_ms(call)
     }
 
-    /// Applies the decision on which node closes a call's waiting CDR rows: another node if `is_taken`; otherwise they
-    /// are closed here.
+    /// Deletes the open rows of a call that certainly continues on another node.
     ///
     /// # Errors
-    /// [`Error::Storage`]; the rows then keep waiting.
-    pub fn resolve(&self, call: call::CallId, is_taken: bool) -> Result<(), Error> {
-        self.outbox.state().resolve(call, !is_taken).map(|_| ())
+    /// [`Error::Storage`].
+    pub fn discard(&self, call: call::CallId) -> Result<(), Error> {
+        self.outbox.state().discard(call)
+    }
+
+    /// Whether this node has written the call's final row in the last few days, after a takeover or a failure.
+    #[must_use]
+    pub fn has_published(&self, call: call::CallId) -> bool {
+        self.outbox.state().has_published(call)
     }
 
     /// Whether this node took the call over in the last few days and has not lost it to another node since.
@@ -265,9 +270,7 @@ impl Handle {
         self.outbox.state().has_just_passed_on(call, supervise::now().wall)
     }
 
-    /// Whether the current process took the call over and still handles it. Only then may the call's CDR rows from
-    /// before this node restarted or rejoined be discarded. If this node took the call over and then crashed, it must
-    /// finalise those rows itself, because [`Self::has_taken`] tells other nodes not to.
+    /// Whether the current process took the call over and has not lost it since.
     #[must_use]
     pub fn has_retaken(&self, call: call::CallId) -> bool {
         self.outbox.state().retaken.has(call)

@@ -33,7 +33,7 @@ use parking_lot::{Mutex, MutexGuard};
 use primitives::clock::{Now, Wall};
 use recovery::Past;
 use replicas::Kept;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -79,6 +79,8 @@ pub(crate) struct State {
     pub(crate) deferred: FxHashMap<CallId, Box<Row>>,
     /// The provisional CDR rows of calls that this process no longer handles, such as calls interrupted by a crash.
     pub(crate) orphans: Orphans,
+    /// The calls whose observations this node is merging right now.
+    pub(crate) merging: FxHashSet<CallId>,
     /// Calls that this process has taken over and still has.
     pub(crate) retaken: Retaken,
     /// Replicas of other nodes' rows.
@@ -96,7 +98,7 @@ pub(crate) struct State {
     pub(crate) sink_backlog_limit: u64,
     /// The series of this node's CSV files, and the ID of the newest that is mirrored; `None` if nothing mirrors them.
     mirrored: Option<(String, String)>,
-    /// The keys of the teardowns that earlier processes have left.
+    /// The teardowns that earlier processes have left.
     left_teardowns: Vec<Vec<u8>>,
 }
 
@@ -225,7 +227,7 @@ impl Outbox {
         (place.attempt, place.is_answered) = (row.attempt, row.answered.is_some());
         let key = open_key(place.number);
         batch.put(key, bytes);
-        state.note_if_taken(&mut batch, row)?;
+        state.note_if_taken(&mut batch, row);
         state.write(batch)
     }
 
@@ -300,6 +302,7 @@ impl State {
             open: Open::default(),
             deferred: FxHashMap::default(),
             orphans: Orphans::default(),
+            merging: FxHashSet::default(),
             retaken: Retaken::default(),
             kept: Kept::default(),
             homes: Homes::default(),
@@ -349,7 +352,7 @@ impl State {
         if let Some((number, open)) = self.open.after_attempt(row) {
             batch.put(open_key(number), written(&open)?);
         }
-        self.note_if_taken(&mut batch, row)?;
+        self.note_if_taken(&mut batch, row);
         self.write(batch)
     }
 
@@ -367,6 +370,9 @@ impl State {
         }
         if row.is_final {
             self.delete_teardown(&mut batch, row.call);
+            if self.orphans.contains_key(&row.call) {
+                orphans::note_published(&mut batch, row.call);
+            }
         }
         self.append_own(batch, row)?;
         // Only after the write succeeds; on failure, the open row remains for the next process.
@@ -376,17 +382,18 @@ impl State {
         Ok(())
     }
 
-    /// If this process has taken over the call of `row`, adds a record of the takeover to `batch`, which writes the
-    /// row. Also deletes the call's undecided rows from before the takeover, because after a restart nothing would show
-    /// that `row` replaces them.
-    fn note_if_taken(&mut self, batch: &mut Batch, row: &Row) -> Result<(), Error> {
+    /// If this process has taken over the call of `row`, adds a record of that to `batch`, which writes the row.
+    fn note_if_taken(&mut self, batch: &mut Batch, row: &Row) {
         if row.takeovers > 0 {
             let now = supervise::now().wall;
             note_taken(batch, row, now);
             self.retaken.note(row.call, now);
-            self.resolve(row.call, false)?;
         }
-        Ok(())
+    }
+
+    /// Whether this process has yet to close the call's final row.
+    pub(crate) fn is_open(&self, call: CallId) -> bool {
+        self.open.rows.contains_key(&(call, FINAL))
     }
 
     /// Writes a finished row of this process's own call, together with `batch`.
@@ -394,7 +401,7 @@ impl State {
         let number = self.log.next_row();
         batch.put(row_key(number), written(row)?);
         // A call not answered on this node had no open row.
-        self.note_if_taken(&mut batch, row)?;
+        self.note_if_taken(&mut batch, row);
         self.write(batch)?;
         self.booked.note(number, 1, row.deal.is_some());
         Ok(())
@@ -490,8 +497,8 @@ pub(crate) fn close_orphan(row: &mut Row, last_alive: Wall) -> bool {
         _ if &*row.reason == DIED => return false,
         Some(_) if !row.reason.is_empty() => return false,
         // A held row already has its end time. One written by [`Open::after_attempt`] has neither an egress leg nor a
-        // duration.
-        None if !row.egress_call_id.is_empty() || row.ended != row.started => return false,
+        // duration, and that of a ringing call has no status.
+        None if !row.egress_call_id.is_empty() && row.sip_code != 0 || row.ended != row.started => return false,
         Some(answered) => {
             row.duration_ms += last_alive.0.saturating_sub(row.ended.0);
             row.ended = Wall(answered.0 + row.duration_ms);

@@ -1,28 +1,27 @@
 //! Takes over the CDRs of a permanently removed node. The holder of the latest replica exports them under that node's
 //! name.
 //!
-//! Finished rows move into this node's outbox unchanged. Open rows end when their node was last known to be alive, by
-//! the same rule as after a process crash: no other node may have the call, and they wait while any member is
-//! unreachable. Each row leaves the replica atomically with entering the outbox, so a crash cannot duplicate it.
+//! Finished rows move into this node's outbox unchanged. Open rows end when their node was last known to be alive, and
+//! become [observations](crate::observations). Each row leaves the replica atomically with entering the outbox, so a
+//! crash cannot duplicate it.
 //!
 //! A disk that is restored from an image after the removal brings back a replica that has been taken over since. Its
-//! finished rows are therefore not charged, and its open rows are dropped.
+//! finished rows are therefore not charged.
 
 use super::op::{Batch, copied_key, row_number};
 use super::outbox::home::is_former;
-use super::outbox::orphans::LAST_MOMENTS;
+use super::outbox::orphans::{Orphan, OrphanReason, note_published, note_taken};
 use super::outbox::replicas::Copy;
 use super::outbox::sinks::EXPORTED_KEY;
 use super::outbox::{Outbox, RowName, State, close_orphan, name_of};
 use super::wire::{Mark, Message};
 use super::{Handle, apart, count};
 use crate::booking::{Charged, Ledger};
-use crate::cluster::{Cluster, TakeoverClaims};
+use crate::cluster::Cluster;
 use crate::error::{Error, failed};
 use crate::finished::Finished;
 use crate::log::number_of;
 use crate::wire;
-use call::CallId;
 use placement::{Member, NodeId};
 use rustc_hash::{FxHashMap, FxHashSet};
 use std::sync::Arc;
@@ -59,17 +58,6 @@ impl RemovedNodeRow {
 /// The keys of a removed node's open rows.
 pub(crate) type OpenRows = FxHashMap<RowName, Vec<u8>>;
 
-/// Which node is responsible for a removed node's CDR row.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Verdict {
-    /// This node exports the row.
-    Ours,
-    /// Another node has the call and writes its final CDR.
-    Theirs,
-    /// It is not known yet which node is responsible for the row.
-    Undecided,
-}
-
 /// Finds removed nodes and takes over their CDRs in the background.
 pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
     let left = records.outbox.state().kept.left(&cluster.replicated());
@@ -94,11 +82,10 @@ pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
     });
 }
 
-/// Takes over those of a removed node's CDR rows for which this node is known to be responsible, and drops the replica
-/// once it is empty.
+/// Takes over a removed node's CDR rows, unless another node has a newer replica.
 async fn inherit(
     outbox: &Arc<Outbox>,
-    cluster: &dyn Cluster,
+    cluster: &dyn Ledger,
     (node, charged): (NodeId, Charged),
     copy: Copy,
 ) -> Result<(), Error> {
@@ -124,17 +111,16 @@ async fn inherit(
     }
     let replica = copy.clone();
     on_disk(outbox, move |outbox| outbox.rebuild_files(node, &replica)).await?;
-    let (mut is_left, mut rows, open) = (false, 0, Arc::new(open));
+    let (mut rows, open) = (0, Arc::new(open));
     // Finished rows first, because each also removes the open row of the same call.
     for kind in [b"r", b"o"] {
         let mut from = kind.to_vec();
         loop {
             let (mut page, next) = on_disk(outbox, move |outbox| outbox.state().page_of(node, &from, kind)).await?;
             page.iter_mut().for_each(|removed| removed.note_booked(&charged, &copy.origin.node));
-            let verdicts = decide(cluster, &copy, &page).await;
-            is_left |= verdicts.contains(&Verdict::Undecided);
+
             let (copy, open) = (copy.clone(), Arc::clone(&open));
-            rows += on_disk(outbox, move |outbox| outbox.state().take_over(&copy, page, &verdicts, &open)).await?;
+            rows += on_disk(outbox, move |outbox| outbox.state().take_over(&copy, page, &open)).await?;
             let Some(next) = next else { break };
             from = next;
         }
@@ -143,8 +129,10 @@ async fn inherit(
         metrics::counter!("tandem_cdr_inherited_total").increment(rows);
         tracing::warn!(node = &*copy.origin.node, rows, "cdr: took over the CDRs of a removed node");
     }
-    if is_left {
-        return Ok(());
+
+    if matches!(charged, Charged::ByRestore(_)) {
+        // The node may still join with the same rows.
+        cluster.note_inherited((*copy.origin.node).into()).await.map_err(failed)?;
     }
     on_disk(outbox, move |outbox| outbox.note_taken_over(node, copy)).await
 }
@@ -173,41 +161,7 @@ async fn has_the_last_copy(cluster: &dyn Cluster, node: NodeId, mark: Mark) -> O
     Some(is_last)
 }
 
-/// Decides which node is responsible for each of a removed node's CDR rows. Members are queried only about calls that
-/// another node may have.
-async fn decide(cluster: &dyn Cluster, copy: &Copy, page: &[RemovedNodeRow]) -> Vec<Verdict> {
-    let since = copy.alive.saturating_sub(u64::try_from(LAST_MOMENTS.as_millis()).unwrap_or(0));
-    // A posted row is final, like an exported one.
-    let is_young = |found: &Finished| {
-        found.row.is_final && found.row.ended.0 >= since && !found.is_booked && !found.row.extension.is_exported
-    };
-    let doubtful = |removed: &RemovedNodeRow| removed.is_open || is_young(&removed.found);
-    let calls: Vec<CallId> =
-        page.iter().filter(|removed| doubtful(removed)).map(|removed| removed.found.row.call).collect();
-    let known = if calls.is_empty() { Some(FxHashMap::default()) } else { ask_all(cluster, &calls).await };
-    let verdict = |removed: &RemovedNodeRow| match &known {
-        _ if !doubtful(removed) => Verdict::Ours,
-        Some(known) => known.get(&removed.found.row.call).copied().unwrap_or(Verdict::Ours),
-        None => Verdict::Undecided,
-    };
-    page.iter().map(verdict).collect()
-}
-
-/// Queries all members about these calls and returns those that any of them knows. `None` if a member does not respond.
-async fn ask_all(cluster: &dyn Cluster, calls: &[CallId]) -> Option<FxHashMap<CallId, Verdict>> {
-    let mut all = vec![cluster.takeover_claims(calls)];
-    for member in others(cluster) {
-        let message = Message::Where { calls: calls.to_vec() };
-        let answer = cluster.ask(member, message.encode(cluster.encoding(member)), TIMEOUT).await?;
-        all.push(wire::decode::<TakeoverClaims>(&answer)?);
-    }
-    let mut known = FxHashMap::default();
-    known.extend(all.iter().flat_map(|one| &one.undecided).map(|call| (*call, Verdict::Undecided)));
-    known.extend(all.iter().flat_map(|one| &one.taken).map(|call| (*call, Verdict::Theirs)));
-    Some(known)
-}
-
-fn others(cluster: &dyn Cluster) -> Vec<NodeId> {
+pub(crate) fn others(cluster: &dyn Cluster) -> Vec<NodeId> {
     let (me, replicated) = (cluster.me(), cluster.replicated());
     let others = replicated.members().values().filter(|member| member.id != me && !member.witness);
     others.map(|member| member.id).collect()
@@ -274,43 +228,36 @@ impl State {
         Ok((page, next))
     }
 
-    /// Moves a removed node's CDR rows from its replica into this node's own log, or drops those that another node is
-    /// responsible for, atomically. Returns the number of rows moved.
+    /// Atomically moves a removed node's CDR rows from its replica into this node's own log. Returns their number.
     pub(crate) fn take_over(
         &mut self,
         copy: &Copy,
-        page: Vec<RemovedNodeRow>,
-        verdicts: &[Verdict],
+        mut page: Vec<RemovedNodeRow>,
         open: &OpenRows,
     ) -> Result<u64, Error> {
-        let (mut batch, mut ours) = (Batch::default(), Vec::new());
-        for (mut removed, verdict) in page.into_iter().zip(verdicts) {
-            // A missing row was already taken over by a response to the same query.
-            if *verdict == Verdict::Undecided || self.log.get(&removed.key).is_none() {
+        page.retain(|removed| self.log.get(&removed.key).is_some());
+        let (mut batch, mut finished, mut orphans, count) = (Batch::default(), Vec::new(), Vec::new(), page.len());
+        for RemovedNodeRow { key, mut found, is_open, is_outdated, .. } in page {
+            batch.delete(&key);
+            found.origin.get_or_insert_with(|| copy.origin.clone());
+            if !is_open {
+                open.get(&name_of(&found.row)).into_iter().for_each(|key| batch.delete(key));
+                finished.push(found);
                 continue;
             }
-            batch.delete(&removed.key);
-            if *verdict == Verdict::Theirs {
-                continue;
+            close_orphan(&mut found.row, copy.last_alive());
+            if is_outdated {
+                note_published(&mut batch, found.row.call);
             }
-            if removed.is_open && removed.is_outdated {
-                tracing::warn!(call = %removed.found.row.call, "cdr: dropping a removed node's provisional CDR, because it comes from an outdated disk");
-                continue;
+            if found.row.takeovers > 0 {
+                note_taken(&mut batch, &found.row, supervise::now().wall);
             }
-            if removed.is_open {
-                close_orphan(&mut removed.found.row, copy.last_alive());
-            } else if let Some(key) = open.get(&name_of(&removed.found.row)) {
-                batch.delete(key);
-            }
-            removed.found.origin.get_or_insert_with(|| copy.origin.clone());
-            ours.push(removed.found);
+            let key = self.open_keys(1)[0];
+            batch.put(key, Finished::bytes(&found.row, found.origin.as_ref())?);
+            orphans.push((found.row.call, Orphan::new(key, OrphanReason::Left)));
         }
-        tracing::debug!(
-            node = &*copy.origin.node,
-            rows = ours.len(),
-            "cdr: moving the CDRs of a removed node into this node's CDR log"
-        );
-        self.append(batch, &ours)?;
-        Ok(ours.len() as u64)
+        self.append(batch, &finished)?;
+        orphans.into_iter().for_each(|(call, orphan)| self.orphans.entry(call).or_default().push(orphan));
+        Ok(count as u64)
     }
 }

@@ -183,7 +183,7 @@ impl Handle {
                 let page = self.outbox.state().kept_of(from, incarnation, after, &key);
                 reply(encode(page, encoding));
             }
-            Message::Where { calls } => reply(encode(cluster.takeover_claims(&calls), encoding)),
+            Message::Where { calls } => reply(encode(self.claims(cluster, &calls), encoding)),
         }
         true
     }

@@ -64,8 +64,10 @@ impl BundleCredit {
         let filter = Filter { since, until, payer, outcome: Some(Outcome::Answered), ..Filter::default() };
         let mut calls = Vec::new();
         cdr::scan(store, filter, |row| {
-            let facts = Fact::of(row).into_iter().filter(|fact| fact.measures.charges > 0);
-            let covered = facts.zip(row.charges().filter(Charge::pays)).filter(|(_, charge)| self.covers(charge));
+            let facts = Fact::of(row).into_iter().filter(|fact| fact.measures.has_charges());
+            let covered = facts
+                .zip(row.charges().filter(|it| it.pays() && (it.posted().0.0 != 0 || !row.is_correction())))
+                .filter(|(_, charge)| self.covers(charge));
             calls.extend(covered.map(|(fact, _)| (row.ended(), fact.key, fact.measures.revenue)));
             Ok::<_, Error>(())
         })?;

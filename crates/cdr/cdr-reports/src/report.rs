@@ -177,8 +177,8 @@ impl Request {
         let sums = &figures.sums;
         match self.kind {
             Kind::Traffic => figures.attempts() > 0 || sums.duration_ms > 0,
-            Kind::Spend => sums.charges > 0,
-            Kind::Profit => sums.charges > 0 || sums.cost.0 != 0,
+            Kind::Spend => sums.has_charges(),
+            Kind::Profit => sums.has_charges() || sums.cost.0 != 0,
             Kind::Availability => {
                 let subject = if figures.side == Side::Vendor { &key.egress_trunk } else { &key.payer };
                 !subject.is_empty() && (sums.attempts > 0 || !self.always_listed.is_empty())

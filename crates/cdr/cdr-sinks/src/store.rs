@@ -99,7 +99,7 @@ impl SqlStore {
             format!("({} OR {})", db.matches("cdr.called_e164", &pattern), db.matches("cdr.called_in", &pattern))
         };
         let outcome = |outcome| match outcome {
-            Outcome::Answered => "cdr.answered IS NOT NULL",
+            Outcome::Answered => "(cdr.answered IS NOT NULL OR cdr.corrected_duration_ms IS NOT NULL)",
             Outcome::Failed => "cdr.\"final\" AND cdr.answered IS NULL",
             Outcome::Final => "cdr.\"final\"",
         };

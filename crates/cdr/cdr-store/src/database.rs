@@ -9,12 +9,14 @@ use crate::error::{Result, failed};
 use crate::privacy::{Erasure, Erasures};
 use crate::rollup;
 use crate::search::Finder;
+use crate::term::Term;
+use crate::wire::Calls;
 use cdr::{Cdr, Grouper, Order, Page, Search, Totals, TotalsQuery};
 use parking_lot::{Mutex, RwLock};
 use primitives::clock::{DAY_MS, Wall};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -110,6 +112,26 @@ impl Database {
             }
         }
         Ok(finder.finish())
+    }
+
+    /// All rows of some calls. Unlike a search for each, it reads a tail or block once.
+    pub(crate) fn rows_of_calls(&self, calls: &Calls) -> Result<Vec<Cdr>> {
+        let (ids, mut rows) = (BTreeSet::from_iter(calls.ids.iter().map(String::as_str)), Vec::new());
+        let mut take = |row: Cdr| {
+            rows.extend(ids.contains(row.get(cdr::Column::CallId)).then_some(row));
+            Ok(())
+        };
+        for day in self.days_between(calls.first, calls.last) {
+            let (Some(day), mut blocks) = (self.day(day)?, BTreeSet::new()) else { continue };
+            for term in ids.iter().filter_map(|id| Term::call_id(id)) {
+                blocks.extend(day.candidates(&[term])?.into_iter().flat_map(|(_, blocks)| blocks));
+            }
+            for block in blocks {
+                day.block(block)?.into_iter().try_for_each(|(_, row)| take(row))?;
+            }
+            day.tail(&mut take)?;
+        }
+        Ok(rows)
     }
 
     pub(crate) fn totals(&self, query: &TotalsQuery) -> Result<Totals> {

@@ -32,8 +32,11 @@ fn changed_ns(file: &fs::Metadata) -> i64 {
 }
 
 /// A node's CDR files.
-#[derive(Clone, Debug)]
 pub struct CsvFiles {
+    /// The name of the node, with which its own files begin.
+    pub node: String,
+    /// Stores and charges what is new in the rows of added files.
+    pub merge: Box<dyn Fn(Vec<Cdr>) -> Result<()> + Send>,
     /// Their directory.
     pub folder: PathBuf,
     /// Escapes caller-supplied text as in new rows. Early releases wrote it unescaped.
@@ -44,6 +47,11 @@ pub struct CsvFiles {
 pub(crate) fn forget_loaded_files(folder: &Path) {
     // The file usually does not exist.
     let _ = fs::remove_file(folder.join(PROGRESS));
+}
+
+/// Whether the history in `folder` has been on since it first loaded the CSV files.
+pub(crate) fn has_loaded_files(folder: &Path) -> bool {
+    folder.join(PROGRESS).exists()
 }
 
 impl CsvFiles {
@@ -76,8 +84,7 @@ impl CsvFiles {
         state_file::replace(&progress, ALL).map_err(failed)
     }
 
-    /// Loads the files that have appeared since [`Self::load`] although their names date them before it. The node's own
-    /// new files are not among them. Returns whether all are loaded.
+    /// Loads the files that have appeared since [`Self::load`], except the node's own. Returns whether all are loaded.
     pub(crate) fn load_added(
         &self,
         history: &Path,
@@ -93,9 +100,13 @@ impl CsvFiles {
             jiff::Timestamp::from_second(loaded.mtime()).map_err(failed)?.strftime("%Y%m%dT%H%M%SZ").to_string();
         let saved = fs::read_to_string(history.join(ADDED)).ok().and_then(|text| text.parse::<i64>().ok());
         let (since, names) = (saved.unwrap_or(0).max(changed_ns(&loaded)), self.names()?);
-        let older = names.iter().filter(|name| name.rsplit('-').nth(1).is_some_and(|time| time < stamp.as_str()));
+        let is_own = |name: &str| {
+            let mut parts = name.rsplitn(3, '-').skip(1);
+            parts.next().is_some_and(|time| time >= stamp.as_str()) && parts.next() == Some(&self.node)
+        };
+        let foreign = names.iter().filter(|name| !is_own(name));
         let dated =
-            older.filter_map(|name| Some((changed_ns(&fs::metadata(self.folder.join(name)).ok()?), name.clone())));
+            foreign.filter_map(|name| Some((changed_ns(&fs::metadata(self.folder.join(name)).ok()?), name.clone())));
         let mut added: Vec<_> = dated.filter(|(changed, _)| *changed > since).collect();
         added.sort_unstable();
         // They may still be being copied.

@@ -2,6 +2,7 @@
 //! requests of other nodes.
 
 mod audit;
+mod call_index;
 mod maintenance;
 mod tallies;
 
@@ -77,6 +78,8 @@ struct Progress {
     rows_seen: BTreeMap<u64, u64>,
     /// Whether this node is a holder that has caught up, and so answers queries.
     is_ready: bool,
+    /// Since when the history has received every node's rows; `None` until a holder has reported it.
+    kept_since: Option<Wall>,
     complete_until: Wall,
     /// Until when queries wait for a holder to become ready, because this node has just started.
     starting_until: Option<Instant>,
@@ -361,6 +364,7 @@ impl Node {
                 let copied = days.iter().map(|it| Ok(database.copied(it.day, it.copy)?.min(it.rows)));
                 Reply::Copied(copied.sum::<Result<u64>>()?)
             }
+            Request::Calls(calls) => Reply::Page(Rows::new(&database.rows_of_calls(calls)?), None),
             Request::Erasures => Reply::Erasures(database.erasures().iter().collect()),
             Request::Erase(erasure) => {
                 database.erase(*erasure, self.cluster.now(), self.first_day()).map(|()| Reply::Done)?
@@ -393,6 +397,7 @@ impl Node {
                 expected: progress.census.expected.clone().into_iter().collect(),
                 incomplete_days: progress.census.incomplete_days.clone(),
                 tallies: progress.census.tallies.list(),
+                kept_since: progress.kept_since.filter(|_| progress.is_ready).unwrap_or_default(),
             }
         };
         (status.days, status.erasures) = (audit::days(database), database.erasures().checksum());

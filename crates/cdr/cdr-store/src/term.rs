@@ -76,6 +76,10 @@ impl Term {
         Self::new(Field::Number, if suffix.is_empty() { number } else { suffix })
     }
 
+    pub(crate) fn call_id(id: &str) -> Option<Self> {
+        Self::new(Field::CallId, id)
+    }
+
     fn prefix(number: &str) -> Option<Self> {
         Self::new(Field::Prefix, digits(number).get(..PREFIX_DIGITS)?)
     }

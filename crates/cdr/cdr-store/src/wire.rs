@@ -60,6 +60,17 @@ pub(crate) struct Status {
     /// The last known state of each copy of the recent and the incomplete days.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) tallies: Vec<Tally>,
+    /// Since when the history has received every node's rows; 0 unless the node is a holder.
+    #[serde(skip)]
+    pub(crate) kept_since: Wall,
+}
+
+/// The IDs of calls whose rows ended from `first` to `last`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Calls {
+    pub(crate) ids: Vec<String>,
+    pub(crate) first: Wall,
+    pub(crate) last: Wall,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -79,6 +90,7 @@ pub(crate) enum Request {
     Search(Box<Search>),
     Totals(TotalsQuery),
     CompleteUntil,
+    Calls(Calls),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -100,6 +112,7 @@ pub(crate) enum Reply {
     Unavailable(String),
 }
 
+proto::convert!(Calls, HistoryCalls);
 proto::convert!(DayCopy, DayCopy);
 proto::convert!(Tally, DayTally);
 proto::convert!(Status, HistoryStatus);
@@ -112,6 +125,7 @@ impl Convert<AccessHistoryRequest> for Request {
             Self::Read(day) => Operation::Read(day.into_wire()),
             Self::HasCopied(days) => Operation::HasCopied(DayCopies { days: days.into_wire() }),
             Self::CountCopied(days) => Operation::CountCopied(DayCopies { days: days.into_wire() }),
+            Self::Calls(calls) => Operation::Calls(calls.into_wire()),
             Self::Erasures => Operation::Erasures(Empty {}),
             Self::Erase(erasure) => Operation::Erase(erasure.into_wire()),
             Self::Search(search) => Operation::Search(search.into_wire()),
@@ -128,6 +142,7 @@ impl Convert<AccessHistoryRequest> for Request {
             Operation::Read(day) => Self::Read(Convert::from_wire(day)?),
             Operation::HasCopied(DayCopies { days }) => Self::HasCopied(Convert::from_wire(days)?),
             Operation::CountCopied(DayCopies { days }) => Self::CountCopied(Convert::from_wire(days)?),
+            Operation::Calls(calls) => Self::Calls(Convert::from_wire(calls)?),
             Operation::Erasures(_) => Self::Erasures,
             Operation::Erase(erasure) => Self::Erase(Convert::from_wire(erasure)?),
             Operation::Search(search) => Self::Search(Convert::from_wire(search)?),

@@ -63,6 +63,9 @@ pub struct Terms {
     /// The milliseconds of the same charge that earlier rows of the call have billed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub earlier_ms: Option<u32>,
+    /// In a correction that shortens a call, the milliseconds after `earlier_ms` that are refunded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refunded_ms: Option<u64>,
     /// The digits that were looked up, unless they are those of `called_e164`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rated_number: Option<String>,

@@ -250,6 +250,10 @@ columns! {
     DidAccount "did_account" Text,
     /// In rows with `did`, the caller ID that its account may see, or `anonymous`.
     CallerShown "caller_shown" Text,
+    /// Only in a [correction](#corrections), which is not a call: the `id` of the row that it corrects.
+    Corrects "corrects" Text,
+    /// In a correction, the true duration of that row's leg in milliseconds.
+    CorrectedDurationMs "corrected_duration_ms" Integer,
 }
 
 impl Column {

@@ -90,6 +90,14 @@ measures! {
     sell_named: u64,
 }
 
+impl Measures {
+    /// Whether the payer was charged, if only by a correction.
+    #[must_use]
+    pub const fn has_charges(&self) -> bool {
+        self.charges > 0 || self.revenue.0 != 0
+    }
+}
+
 /// A contribution to the totals, in one currency.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Fact {
@@ -144,6 +152,9 @@ impl Fact {
             }
             facts.push(Self { key, measures: Measures { sell_named: charge.pays().into(), ..money(charge) } });
         }
+        if row.is_correction() {
+            facts.iter_mut().for_each(|fact| fact.measures.charges = 0);
+        }
         facts
     }
 }
@@ -166,6 +177,11 @@ fn is_user_failure(row: &Cdr) -> bool {
 }
 
 fn traffic(row: &Cdr) -> Measures {
+    let duration_ms = row.integer(Column::DurationMs).unwrap_or(0);
+    let sell_named = (!row.get(Column::SellDestination).is_empty()).into();
+    if row.is_correction() {
+        return Measures { duration_ms, sell_named, ..Measures::default() };
+    }
     let (is_final, is_answered) = (row.is_final(), row.is_answered());
     let is_effective = is_answered || is_user_failure(row);
     let is_trunk_failure = !is_effective
@@ -184,14 +200,14 @@ fn traffic(row: &Cdr) -> Measures {
         answered_calls: (is_final && is_answered).into(),
         effective_attempts: is_effective.into(),
         effective_calls: (is_final && is_effective).into(),
-        duration_ms: row.integer(Column::DurationMs).unwrap_or(0),
+        duration_ms,
         pdd_ms: pdd_ms.unwrap_or(0),
         pdd_count: pdd_ms.is_some().into(),
         mos_hundredths: mos.unwrap_or(0),
         mos_count: mos.is_some().into(),
         trunk_failures: is_trunk_failure.into(),
         attempt_pdd_ms: attempt_pdd_ms.unwrap_or(0),
-        sell_named: (!row.get(Column::SellDestination).is_empty()).into(),
+        sell_named,
         ..Measures::default()
     }
 }

@@ -132,6 +132,12 @@ impl Cdr {
         !self.get(Column::Answered).is_empty()
     }
 
+    /// Whether the row only corrects the duration and the amounts of an earlier one.
+    #[must_use]
+    pub fn is_correction(&self) -> bool {
+        !self.get(Column::Corrects).is_empty()
+    }
+
     /// The customer of the row: its `payer`, or the calling account if the row names none.
     #[must_use]
     pub fn customer(&self) -> &str {

@@ -163,7 +163,7 @@ impl Filter {
 impl Outcome {
     fn matches(self, row: &Cdr) -> bool {
         match self {
-            Self::Answered => row.is_answered(),
+            Self::Answered => row.is_answered() || row.is_correction(),
             Self::Failed => row.is_final() && !row.is_answered(),
             Self::Final => row.is_final(),
         }

@@ -67,6 +67,18 @@ pub trait Store: Send + Sync {
     }
 }
 
+/// Tells which rows a call has already, so that none is charged twice.
+pub trait CallIndex: Send + Sync {
+    /// Every stored row of the calls of `rows`, whichever node has it.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] unless all nodes respond.
+    fn rows_of_calls(&self, rows: &[Cdr]) -> Result<Vec<Cdr>, Error>;
+
+    /// Whether the store would still have this row if it had ever been charged.
+    fn covers(&self, row: &Cdr) -> bool;
+}
+
 /// Visits all matching rows, oldest first.
 ///
 /// # Errors

@@ -60,7 +60,8 @@ macro_rules! convert {
 ($type:ty, RecallRows) => { $crate::convert_fields!($type, RecallRows, incarnation after from); };
 ($type:ty, RecalledRows) => { $crate::convert_fields!($type, RecalledRows, page); };
 ($type:ty, ReplicaPage) => { $crate::convert_fields!($type, ReplicaPage, alive rows next); };
-($type:ty, TakeoverClaims) => { $crate::convert_fields!($type, TakeoverClaims, taken undecided); };
+($type:ty, TakeoverClaims) => { $crate::convert_fields!($type, TakeoverClaims, taken undecided merge); };
+($type:ty, MergeState) => { $crate::convert_fields!($type, MergeState, busy published ranks written stored); };
 ($type:ty, GetPostedRequest) => { $crate::convert_fields!($type, GetPostedRequest, ); };
 ($type:ty, GetPostedReply) => { $crate::convert_fields!($type, GetPostedReply, written posted); };
 ($type:ty, PlaceCallRequest) => { $crate::convert_fields!($type, PlaceCallRequest, source is_user called caller actions); };
@@ -92,10 +93,11 @@ macro_rules! convert {
 ($type:ty, FraudCount) => { $crate::convert_fields!($type, FraudCount, class usage channels); };
 ($type:ty, FraudClass) => { $crate::convert_fields!($type, FraudClass, groups destination is_premium); };
 ($type:ty, FraudUsage) => { $crate::convert_fields!($type, FraudUsage, calls short_calls talk_ms spend score); };
-($type:ty, AccessHistoryRequest) => { $crate::convert_fields!($type, AccessHistoryRequest, status append read has_copied erasures erase search totals complete_until count_copied); };
+($type:ty, AccessHistoryRequest) => { $crate::convert_fields!($type, AccessHistoryRequest, status append read has_copied erasures erase search totals complete_until count_copied calls); };
+($type:ty, HistoryCalls) => { $crate::convert_fields!($type, HistoryCalls, ids first last); };
 ($type:ty, AccessHistoryReply) => { $crate::convert_fields!($type, AccessHistoryReply, status done rows has_copied erasures page totals complete_until off invalid unavailable copied); };
 ($type:ty, Empty) => { $crate::convert_fields!($type, Empty, ); };
-($type:ty, HistoryStatus) => { $crate::convert_fields!($type, HistoryStatus, delivered_until complete_until days erasures expected incomplete_days tallies); };
+($type:ty, HistoryStatus) => { $crate::convert_fields!($type, HistoryStatus, delivered_until complete_until days erasures expected incomplete_days tallies kept_since); };
 ($type:ty, DayTally) => { $crate::convert_fields!($type, DayTally, copy rows latest); };
 ($type:ty, DayCopy) => { $crate::convert_fields!($type, DayCopy, day copy rows); };
 ($type:ty, DayCopies) => { $crate::convert_fields!($type, DayCopies, days); };

@@ -934,6 +934,28 @@ pub struct TakeoverClaims {
     /// Calls whose state the node holds, but whose takeover is undecided.
     #[prost(message, repeated, tag = "2")]
     pub undecided: ::prost::alloc::vec::Vec<CallId>,
+    /// Since protocol 21.
+    #[prost(message, optional, tag = "3")]
+    pub merge: ::core::option::Option<MergeState>,
+}
+/// What a node must know of another before it merges its observations of some calls into their CDRs.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MergeState {
+    /// Calls of which the node may still write a row by itself.
+    #[prost(message, repeated, tag = "1")]
+    pub busy: ::prost::alloc::vec::Vec<CallId>,
+    /// Calls whose final row it has written within a week, after a takeover or from an observation.
+    #[prost(message, repeated, tag = "2")]
+    pub published: ::prost::alloc::vec::Vec<CallId>,
+    /// For each call of the query: the rank of the node's own observation, or 0. The highest is merged first.
+    #[prost(uint64, repeated, tag = "3")]
+    pub ranks: ::prost::alloc::vec::Vec<u64>,
+    /// The number of the next row in its CDR log.
+    #[prost(uint64, tag = "4")]
+    pub written: u64,
+    /// The first row that the history lacks; absent if the node has the history switched off.
+    #[prost(uint64, optional, tag = "5")]
+    pub stored: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetPostedRequest {}
@@ -1396,7 +1418,7 @@ pub struct FraudUsage {
 pub struct AccessHistoryRequest {
     #[prost(
         oneof = "access_history_request::Operation",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11"
     )]
     pub operation: ::core::option::Option<access_history_request::Operation>,
 }
@@ -1434,7 +1456,20 @@ pub mod access_history_request {
         /// Asks how many of these rows the node has copied. Answered with `copied`. Since protocol 15.
         #[prost(message, tag = "10")]
         CountCopied(super::DayCopies),
+        /// All rows of these calls in the node's own database, as a page. Since protocol 21.
+        #[prost(message, tag = "11")]
+        Calls(super::HistoryCalls),
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HistoryCalls {
+    #[prost(string, repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// None of their rows ended before `first` or after `last`, in milliseconds since 1970.
+    #[prost(uint64, tag = "2")]
+    pub first: u64,
+    #[prost(uint64, tag = "3")]
+    pub last: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AccessHistoryReply {
@@ -1504,6 +1539,9 @@ pub struct HistoryStatus {
     /// The last known state of each copy of the recent and the incomplete days. Since protocol 17.
     #[prost(message, repeated, tag = "7")]
     pub tallies: ::prost::alloc::vec::Vec<DayTally>,
+    /// Since when the history has received every node's rows; 0 unless the node is a holder with protocol 21.
+    #[prost(uint64, tag = "8")]
+    pub kept_since: u64,
 }
 /// A copy of a day had this many rows, none of which ended after `latest`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

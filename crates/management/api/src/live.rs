@@ -84,7 +84,8 @@ pub struct Calls {
 pub struct Call {
     /// The call ID.
     pub id: String,
-    /// `setup`, `ringing`, `answered`, `connected`, `clearing` or `ended`; `moved` if only a previous owner reported
+    /// `setup`, `ringing`, `answered`, `connected`, `clearing` or `ended`; `undecided` if neither its node nor all its
+    /// parties can be reached; `moved` if only a previous owner reported
     /// the call.
     pub state: String,
     /// The ingress trunk; empty for a SIP user.

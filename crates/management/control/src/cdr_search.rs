@@ -48,7 +48,7 @@ pub fn page(store: &dyn Store, asked: &CdrSearch, limit: usize, customer: Option
     };
     let mut shown = Vec::new();
     let mut next = loop {
-        let page = store.search(&search).map_err(problem)?;
+        let page = page_of(store, &search)?;
         shown
             .extend(page.rows.iter().filter_map(|row| Some((Position::of(row), view(asked, &wanted, customer, row)?))));
         if shown.len() > limit || page.next.is_none() {
@@ -95,7 +95,7 @@ fn count_to_erase(store: &dyn Store, number: &str) -> Result<u64, Problem> {
     let mut search = Search { filter, limit: api::LIMIT_MAX, ..Search::default() };
     let (mut count, mut international) = (0, BTreeSet::new());
     loop {
-        let page = store.search(&search).map_err(problem)?;
+        let page = page_of(store, &search)?;
         count += page.rows.len() as u64;
         let numbers = page.rows.iter().flat_map(|row| cdr::NUMBERS.map(|column| row.get(column)));
         international.extend(numbers.filter(|it| it.starts_with('+') && it.ends_with(&digits)).map(str::to_owned));
@@ -176,6 +176,13 @@ pub(crate) fn filter(asked: &CdrSearch) -> Result<Filter, Problem> {
         attestation: asked.attestation.clone(),
         outcome,
     })
+}
+
+/// Billing needs corrections among the answered rows, but a client would count them as calls.
+fn page_of(store: &dyn Store, search: &Search) -> Result<cdr::Page, Problem> {
+    let mut page = store.search(search).map_err(problem)?;
+    page.rows.retain(|row| search.filter.outcome.is_none() || !row.is_correction());
+    Ok(page)
 }
 
 /// Whether a row is in one of the [`CALL_LOGS`] of an account.

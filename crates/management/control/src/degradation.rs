@@ -338,7 +338,7 @@ fn commonest<T: Ord>(values: impl Iterator<Item = T>) -> Option<(T, usize)> {
 }
 
 fn commonest_cause(rows: &[&Cdr]) -> Option<(u64, String)> {
-    let unanswered = rows.iter().filter(|row| !row.is_answered());
+    let unanswered = rows.iter().filter(|row| !row.is_answered() && !row.is_correction());
     let causes = unanswered.map(|row| (row.integer(Column::SipCode).unwrap_or(0), row.get(Column::Reason)));
     commonest(causes).map(|((code, reason), _)| (code, reason.to_owned()))
 }

@@ -115,7 +115,7 @@ pub fn statistics(
     let (store, mut statistics) = (plane.cdr_store().ok_or_else(cdr_search::switched_off)?, QueueStatistics::default());
     let scanned = cdr::scan(&*store, filter, |row| {
         let waits = match row.get(Column::Reason) {
-            _ if row.is_charge_only() => return Ok(()),
+            _ if row.is_charge_only() || row.is_correction() => return Ok(()),
             AGENT_ANSWERED => &mut statistics.answered,
             QUEUE_FULL | QUEUE_TIMEOUT | "transferred" | "onward leg failed" => &mut statistics.overflowed,
             _ => &mut statistics.abandoned,

@@ -64,6 +64,11 @@ pub(crate) const COUNTERS: &[(&str, &str, &str)] = &[
     ("tandem_cdr_written_total", "", "CDR rows written to completed CSV files"),
     ("tandem_cdr_unreplicated_total", "", "CDR rows written to CSV files before they were replicated to another node"),
     ("tandem_cdr_inherited_total", "", "CDR rows taken over from removed nodes"),
+    (
+        "tandem_cdr_observations_total",
+        "result",
+        "CDR rows from failures and added files that were compared with the history",
+    ),
     ("tandem_events_total", "type", "Events that this node has added to the event log"),
     ("tandem_events_lost_total", "", "Events that could not be stored or expired undelivered; a gap counts as one"),
     (
@@ -400,8 +405,9 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
     (
         "tandem_takeover_calls_total",
         "result",
-        &["kept", "ringing", "ended", "ended_elsewhere", "silent", "refused", "stale", "unreadable"],
+        &["kept", "ringing", "ended", "ended_elsewhere", "silent", "refused", "stale", "unreadable", "yielded"],
     ),
+    ("tandem_cdr_observations_total", "result", &["added", "corrected", "known", "too_old"]),
     (
         "tandem_sip_rejected_total",
         "reason",

@@ -51,6 +51,7 @@ pub(crate) enum Command {
     Locate(SessionId, Box<Found>),
     Watch(SessionId),
     Measure(SessionId),
+    ReportQuiet(SessionId),
     /// Another party has answered on this side.
     Transfer(SessionId, Side),
     Engine(SessionId, Box<EngineCommand>),
@@ -66,9 +67,12 @@ impl Command {
         match self {
             Self::Open(_) | Self::Adopt(_) => None,
             Self::Change(id, _) | Self::Update(id, _) | Self::Locate(id, _) | Self::Engine(id, _) => Some(*id),
-            Self::Listen(id, _) | Self::Watch(id) | Self::Measure(id) | Self::Transfer(id, _) | Self::Release(id) => {
-                Some(*id)
-            }
+            Self::Listen(id, _)
+            | Self::Watch(id)
+            | Self::Measure(id)
+            | Self::ReportQuiet(id)
+            | Self::Transfer(id, _)
+            | Self::Release(id) => Some(*id),
         }
     }
 
@@ -92,6 +96,7 @@ impl Command {
             | Self::Locate(..)
             | Self::Watch(_)
             | Self::Measure(_)
+            | Self::ReportQuiet(_)
             | Self::Transfer(..) => false,
         }
     }

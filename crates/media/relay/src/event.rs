@@ -32,6 +32,8 @@ pub enum Event {
     Missing,
     /// The statistics so far, on request.
     Measured(Box<Stats>),
+    /// On request: the time since the last packet of sides A and B. `None` on hold, and before the first packet.
+    Quiet([Option<Duration>; 2]),
     /// A side sends packets but none can be decrypted, because it uses other keys than it signalled, or no encryption.
     Unreadable {
         /// The side whose packets cannot be decrypted.

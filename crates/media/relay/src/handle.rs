@@ -256,6 +256,15 @@ impl Handle {
         }
     }
 
+    /// Requests [`crate::Event::Quiet`]. Skipped if the worker is overloaded.
+    pub fn report_quiet(&self, id: SessionId) {
+        if let Some(still) = &self.shared.still {
+            still.request_quiet(id);
+        } else if let Some(shard) = self.shared.shards.get(id.shard()) {
+            let _ = shard.queue.push(Command::ReportQuiet(id));
+        }
+    }
+
     /// Starts measuring anew, because another party has answered on `side`. Skipped if the worker is overloaded.
     pub fn transfer(&self, id: SessionId, side: Side) {
         if let Some(shard) = self.shared.shards.get(id.shard()) {

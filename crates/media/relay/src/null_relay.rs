@@ -22,6 +22,8 @@ pub struct StillSession {
     pub local: [SocketAddr; 2],
     /// The RTP ports in the SDP of sides A and B, once known.
     pub remote_ports: [Option<u16>; 2],
+    /// [`Event::Quiet`] has been requested, and not emitted yet.
+    pub awaits_quiet: bool,
 }
 
 /// The null relay's open sessions.
@@ -30,7 +32,9 @@ pub(crate) struct NullRelay(Mutex<BTreeMap<SessionId, (Pairs, Events, StillSessi
 
 impl NullRelay {
     pub(crate) fn open(&self, id: SessionId, pairs: Pairs, local: [SocketAddr; 2], events: Events) {
-        self.0.lock().insert(id, (pairs, events, StillSession { id, local, remote_ports: [None; 2] }));
+        self.0
+            .lock()
+            .insert(id, (pairs, events, StillSession { id, local, remote_ports: [None; 2], awaits_quiet: false }));
     }
 
     /// Adds port pairs to a session, and sets the addresses of its first stream to `local`.
@@ -55,8 +59,15 @@ impl NullRelay {
         self.0.lock().values().map(|(_, _, session)| *session).collect()
     }
 
+    pub(crate) fn request_quiet(&self, id: SessionId) {
+        if let Some((_, _, session)) = self.0.lock().get_mut(&id) {
+            session.awaits_quiet = true;
+        }
+    }
+
     pub(crate) fn emit(&self, id: SessionId, event: Event) {
-        if let Some((_, events, _)) = self.0.lock().get(&id) {
+        if let Some((_, events, session)) = self.0.lock().get_mut(&id) {
+            session.awaits_quiet &= !matches!(event, Event::Quiet(_));
             events(event);
         }
     }

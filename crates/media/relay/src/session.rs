@@ -433,6 +433,11 @@ impl Session {
         Some(Event::Silence { quiet: now.since(self.quiet_since) })
     }
 
+    /// See [`Event::Quiet`].
+    pub(crate) fn quiet(&self, now: Instant) -> [Option<Duration>; 2] {
+        self.streams.get(self.audio()).map(|stream| stream.quiet(now)).unwrap_or_default()
+    }
+
     /// When [`Self::handle_timeout`] is due, if nothing arrives before then.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {

@@ -158,7 +158,11 @@ impl Worker {
                 }
                 Command::Adopt(slot) => end(slot.endpoints, slot.events, Stats { failed, ..slot.session.stats(now) }),
                 Command::Update(..) | Command::Locate(..) | Command::Engine(..) | Command::Listen(..) => {}
-                Command::Watch(_) | Command::Measure(_) | Command::Transfer(..) | Command::Release(_) => {}
+                Command::Watch(_)
+                | Command::Measure(_)
+                | Command::ReportQuiet(_)
+                | Command::Transfer(..)
+                | Command::Release(_) => {}
             }
         }
         self.report_load(0);
@@ -210,6 +214,7 @@ impl Worker {
                 Command::Locate(id, found) => self.locate(now, id, &found),
                 Command::Watch(id) => self.listen(now, id),
                 Command::Measure(id) => self.report_stats(now, id),
+                Command::ReportQuiet(id) => self.report_quiet(now, id),
                 Command::Transfer(id, side) => self.transfer(now, id, side),
                 Command::Engine(id, command) => self.command_engine(now, id, *command),
                 Command::Listen(id, listener) => self.set_listener(now, id, *listener),
@@ -359,6 +364,12 @@ impl Worker {
             slot.session.handle_answer(now);
             slot.answer(now);
             self.deadlines.note((now, self.next_tick), slot.id, slot.due.take());
+        }
+    }
+
+    fn report_quiet(&mut self, now: Instant, id: SessionId) {
+        if let Some(slot) = self.slots.by_id(id) {
+            (slot.events)(Event::Quiet(slot.session.quiet(now)));
         }
     }
 

@@ -36,6 +36,19 @@ impl Ledger for Calls {
         Box::pin(settling::is_reported(self, due))
     }
 
+    fn note_inherited(&self, node: schema::Name) -> Booked<'_> {
+        let restored_until = [(node, supervise::now().wall)].into();
+        let step = ledger::Recovery::Begin {
+            cluster: String::new(),
+            made: Default::default(),
+            has_invoicing: false,
+            restored_until,
+        };
+        Box::pin(async move {
+            self.contexts.tables.change_ledger(Change::Recover(step)).await.map_err(|error| error.to_string())
+        })
+    }
+
     fn book(&self, booking: Booking) -> Booked<'_> {
         Box::pin(async move {
             let change = Change::Book(booking);

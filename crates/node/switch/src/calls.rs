@@ -324,7 +324,16 @@ impl Calls {
 
     /// The current summary of one call.
     pub async fn show_one(&self, id: CallId) -> Option<::call::Summary> {
-        ask(self.directory.find(id)?.actor()?).await
+        match self.directory.find(id) {
+            Some(call) => ask(call.actor()?).await,
+            None => self.takeover.postponed.summary(self, id),
+        }
+    }
+
+    /// The calls of unreachable nodes that this node can neither take over nor declare ended.
+    #[must_use]
+    pub fn undecided(&self) -> Vec<CallId> {
+        self.takeover.postponed.undecided()
     }
 
     /// The SIP trace of a local call, if one is kept.
@@ -340,8 +349,8 @@ impl Calls {
     }
 
     /// Ends a call; returns `false` if there is none with this ID.
-    pub fn hangup(&self, id: CallId, reason: &'static str) -> bool {
-        self.deliver(id, ::call::Input::Hangup { reason })
+    pub fn hangup(self: &Arc<Self>, id: CallId, reason: &'static str) -> bool {
+        self.deliver(id, ::call::Input::Hangup { reason }) || self.takeover.postponed.hang_up(self, id)
     }
 
     /// Like [`Self::hangup`], for a fraud incident. An emergency call continues.

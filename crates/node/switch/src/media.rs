@@ -210,6 +210,10 @@ fn events(call: CallRef) -> Events {
             Event::Silence { quiet } => Input::MediaSilent { quiet },
             Event::Gaps(gaps) => Input::MediaGaps(gaps.map(|it| Gaps { ended_ms: it.ended_ms, open_ms: it.open_ms })),
             Event::Missing => Input::MediaMissing,
+            Event::Quiet(quiet) => {
+                call.cast(CallMessage::Quiet(quiet));
+                return;
+            }
             Event::Unreadable { side } => Input::MediaUnreadable(media_side(side)),
             Event::Progress { side, stream, progress } => {
                 Input::MediaProgress { side: media_side(side), stream: stream.into(), progress }

@@ -4,13 +4,14 @@
 //! ([`claim`]). So a call never runs on two nodes, wherever its replicas are. The call decides what to send to its
 //! peers, and the mesh decides which nodes have failed.
 
+mod audio_watch;
 mod census;
 mod claim;
 mod conversations;
 pub(crate) mod crashed;
 mod drain;
 mod invites;
-mod overdue;
+
 mod ports;
 mod postponed;
 mod probes;
@@ -31,14 +32,14 @@ use ::call::effect::Moved;
 use claim::Claims;
 use drain::Drain;
 use mesh::{Kind, Reply};
-use overdue::Overdue;
+
 use parking_lot::Mutex;
 use placement::NodeId;
 use postponed::Postponed;
 use primitives::clock::Instant;
 pub(crate) use probes::Probes;
 use reclaim::Reclaim;
-use records::Records;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -55,10 +56,11 @@ const REPORT_AGE: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub(crate) struct Takeover {
     claims: Claims,
-    overdue: Overdue,
+    pub(crate) audio: audio_watch::AudioWatch,
+    health: probes::NodeHealth,
     pub(crate) postponed: Postponed,
     pub(crate) invites: invites::Invites,
-    records: Records,
+
     drain: Drain,
     pub(crate) reclaim: Reclaim,
     /// When the last heartbeat of each peer arrived.
@@ -164,10 +166,7 @@ impl Takeover {
             }
             Message::FindInvites { incarnation } => self.invites.reply(here, incarnation).encode(encoding),
             Message::Over { calls } => Kept { not: self.claims.end(here, &calls) }.encode(encoding),
-            Message::Ask { incarnation, calls } => {
-                self.overdue.leave(&calls);
-                self.reply_to_ask(here, incarnation, &calls).encode(encoding)
-            }
+            Message::Ask { incarnation, calls } => self.reply_to_ask(here, incarnation, &calls).encode(encoding),
             Message::Locate { incarnation, calls } => {
                 Located(calls.into_iter().map(|call| reclaim::holding(here, incarnation, call)).collect())
                     .encode(encoding)
@@ -185,7 +184,7 @@ impl Takeover {
         }
         let (mut known, replicated) = (self.known(here, asker, calls), here.cluster.replicated());
         known.undecided.extend(calls.iter().filter(|call| here.effects.records.is_undecided(&replicated, **call)));
-        known.owes = overdue::may_have_rows(here, calls);
+        known.owes = records::may_have_rows(here, calls);
         let is_present = |call: &CallId| here.directory.find(*call).is_some_and(|it| !it.slot().has_left());
         known.present = calls.iter().copied().filter(is_present).collect();
         let duration_ms = |call: &CallId| here.effects.records.waiting_duration_ms(*call).unwrap_or(0);
@@ -209,14 +208,6 @@ impl Takeover {
     /// stored.
     pub(crate) fn may_have(&self, here: &Calls, call: CallId) -> bool {
         self.postponed.has(call) || self.claims.has(call) || here.replication.kept.has(call)
-    }
-
-    /// Whether this node again has a call whose earlier CDR rows are pending here, so that new rows will replace them.
-    /// An ended call that only answers retransmissions does not count, because it may be the one that wrote the pending
-    /// rows.
-    fn has_again(&self, here: &Calls, call: CallId) -> bool {
-        let goes_on = || carried(here, call).is_some_and(|place| !place.slot().has_ended());
-        self.claims.has(call) || goes_on() || here.effects.records.has_retaken(call)
     }
 
     fn known(&self, here: &Calls, asker: NodeIncarnation, calls: &[CallId]) -> Known {
@@ -248,19 +239,19 @@ impl Takeover {
             self.note_heartbeats(&mesh.peers(), &here.cluster.replicated(), now);
             // A fenced node may have missed the end of the calls whose checkpoints it holds.
             if NodeIncarnation::of(&here.cluster).is_over(&here.cluster.replicated()) {
-                self.overdue.clear();
                 self.postponed.clear(here);
             } else {
                 self.claims.follow(here);
-                self.overdue.follow(here);
+                self.health.follow(here);
             }
             self.reclaim.follow(here, now);
             self.drain.follow(here);
+            self.audio.follow(here, now);
             here.elsewhere.recover(here, now);
         }
         self.invites.expire(now);
         // A standalone node also abandons calls.
-        self.records.follow(here, now);
+        records::follow(here, now);
         let waiting = u32::try_from(self.claims.len() + self.postponed.len()).unwrap_or(u32::MAX);
         metrics::gauge!("tandem_takeover_waiting").set(f64::from(waiting));
     }

@@ -52,6 +52,9 @@ pub struct CdrExtension {
     /// The caller ID that the DID's owner may see.
     #[prost(string, tag = "403")]
     pub caller_shown: ::prost::alloc::string::String,
+    /// All CSV values of a correction or an imported row, which has amounts but no tariffs.
+    #[prost(string, repeated, tag = "410")]
+    pub columns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A SIP header that a trunk's `record` rule copied for the CDR.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -398,6 +401,14 @@ pub struct CheckpointExtension {
     /// For each attempt of an unanswered call, the SIP user that forwarded it, or empty. Omitted if no user did.
     #[prost(string, repeated, tag = "560")]
     pub forwarding_users: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The caller has been sent no response but 100 Trying, and so has no dialog.
+    #[prost(bool, tag = "570")]
+    pub caller_lacks_dialog: bool,
+    /// While a takeover is postponed: the node that may still carry the call, and its incarnation.
+    #[prost(uint64, tag = "571")]
+    pub former_node: u64,
+    #[prost(uint64, tag = "572")]
+    pub former_incarnation: u64,
     /// The first attempts of the unanswered call's route, those of a ring-all group, were being called.
     #[prost(bool, tag = "222")]
     pub is_group_ringing: bool,

@@ -4,6 +4,7 @@ use crate::context::{Context, Env};
 use crate::core::Core;
 use crate::core::event::Event;
 use crate::core::pending::TransferReinvite;
+use crate::core::transactions::{Client, Purpose};
 use crate::dialog::{digits, linked_pause};
 use crate::effect::{Effect, MediaSide, Point, SIDES};
 use crate::error::Error;
@@ -216,9 +217,30 @@ impl Call {
         self.undone.iter_mut().for_each(|undone| undone.is_overdue = true);
     }
 
-    /// Notes for [`Self::take_over`] that the node has been looking for the [`Self::tied_parties`] since then.
+    /// Notes for [`Self::take_over`] that the node has been looking for the [`Self::remote_parties`] since then.
     pub fn mark_postponed(&mut self, since: Instant) {
         self.undone.get_or_insert_default().postponed = Some(since);
+    }
+
+    /// Whether `message` is a 487 to an INVITE of this unanswered call that it has not cancelled. Another node does that
+    /// when it takes the call over.
+    #[must_use]
+    pub fn is_cancelled_elsewhere(&self, message: &sip::Message) -> bool {
+        let is_its = |client: &Client| client.request.as_ref().is_some_and(|it| it.call_id() == message.call_id());
+        message.code() == Some(487)
+            && !self.is_set_up()
+            && self
+                .core
+                .tx
+                .clients
+                .iter()
+                .any(|client| client.purpose == Purpose::Setup && client.is_needed() && is_its(client))
+    }
+
+    /// Whether the caller has been sent a provisional response other than 100 Trying.
+    #[must_use]
+    pub fn caller_has_dialog(&self) -> bool {
+        self.core.caller.as_ref().is_some_and(|caller| caller.has_dialog)
     }
 
     /// Delays the session refreshes that are due, for a node that may originate no request. Call it before each

@@ -403,6 +403,12 @@ impl Core {
 
     /// Sends a response to which the rules have been applied, because it is kept for retransmission.
     pub(crate) fn respond_as_is(&mut self, env: &Env<'_>, server: u32, code: u16, bytes: Bytes) {
+        if let Some(caller) = self.caller.as_mut().filter(|it| it.server == server && (101..200).contains(&code))
+            && !std::mem::replace(&mut caller.has_dialog, true)
+            && !matches!(self.out.back(), Some(Effect::Checkpoint(_)))
+        {
+            self.out.push_back(Effect::Checkpoint(crate::effect::Point::C1));
+        }
         let Some(server) = self.tx.server(server) else { return };
         let action = server.respond(env.now.mono, code, bytes);
         let (outline, to) = (server.outline, server.to);

@@ -12,11 +12,14 @@ use crate::effect::{MediaSide, SIDES};
 use crate::id::CallId;
 use crate::identity::source::Source;
 use crate::state::State;
+use crate::takeover::restore::restore_leg;
 use bytes::Bytes;
 use primitives::clock::Instant;
 use routing::Target;
 use schema::Trunk;
-use sip::{Flow, Method, Transport};
+use sip::dialog::Dialog;
+use sip::{Builder, Flow, Message, Method, Transport};
+use std::time::Duration;
 
 /// How a call depends on the sockets of another node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -28,9 +31,13 @@ pub enum Dependence {
     InProgress,
 }
 
-/// A party that other nodes may be unable to reach, because it is behind NAT or accepts no connections.
+/// A party that a node must reach in order to take its call over.
 #[derive(Clone, Debug)]
-pub struct TiedParty {
+pub struct RemoteParty {
+    /// It is behind NAT or accepts no connections, so only the node of its flow may reach it.
+    pub is_tied: bool,
+    /// Its dialog, which an unanswered call may not have established yet.
+    pub dialog: Dialog,
     /// Its flow on the call's previous node.
     pub flow: Flow,
     /// The flow that might reach it from this node.
@@ -39,6 +46,28 @@ pub struct TiedParty {
     pub contact: Box<str>,
     /// Its SIP user or trunk, if it registers.
     pub registrant: Option<Target>,
+}
+
+/// A tag that no dialog has.
+const UNKNOWN_TAG: &str = "unknown";
+
+impl RemoteParty {
+    fn of_leg(leg: &Leg, locals: &Locals, registrant: Option<Source>, is_certified: bool) -> Self {
+        let is_tied = leg.pinned || registrant.is_some() || !leg.accepts_connections(is_certified);
+        let mut moved = Leg { flow: Flow { edge: 0, ..leg.flow }, ..leg.clone() };
+        moved.take_over(locals, 0, false);
+        Self {
+            is_tied,
+            dialog: leg.dialog.clone(),
+            flow: leg.flow,
+            direct: if is_tied { leg.direct_flow(locals, is_certified) } else { Some(moved.flow) },
+            contact: leg.dialog.remote_target().into(),
+            registrant: registrant.map(|party| match party {
+                Source::User(user) => Target::User(user),
+                Source::Trunk(trunk) => Target::Registered(trunk),
+            }),
+        }
+    }
 }
 
 impl Call {
@@ -68,29 +97,73 @@ impl Call {
         self.core.leg(side).is_some_and(|leg| leg.pinned) || self.core.registrant(0, side).is_some()
     }
 
-    /// The parties that this node should reach before it takes over a restored, answered call.
+    /// The parties that this node should reach before it takes over a restored call.
     #[must_use]
-    pub fn tied_parties(&self, locals: &Locals) -> Vec<TiedParty> {
+    pub fn remote_parties(&self, locals: &Locals) -> Vec<RemoteParty> {
         let core = &self.core;
         if !self.is_answered() {
-            return Vec::new();
+            return self.parties_in_setup(locals).unwrap_or_default();
         }
-        let tied = |side| {
-            let (leg, is_certified) = (self.remote_leg(side)?, core.is_certified(side));
+        let party = |side| {
+            let (leg, is_certified) = (self.remote_leg(side).filter(|leg| !leg.is_local())?, core.is_certified(side));
             let locals = locals.for_trunk(core.trunk_at(side).map(|trunk| &**trunk));
+            let party = RemoteParty::of_leg(leg, &locals, core.registrant(0, side), is_certified);
             // Behind NAT, the connection may be another device's, whose response says nothing about the party.
             let inbound = core.inbound_flow(side, &locals).filter(|_| !leg.pinned);
-            (self.may_be_behind_nat(side) || !leg.accepts_connections(is_certified)).then(|| TiedParty {
-                flow: leg.flow,
-                direct: leg.direct_flow(&locals, is_certified).or(inbound),
-                contact: leg.dialog.remote_target().into(),
-                registrant: core.registrant(0, side).map(|party| match party {
-                    Source::User(user) => Target::User(user),
-                    Source::Trunk(trunk) => Target::Registered(trunk),
-                }),
-            })
+            Some(RemoteParty { direct: party.direct.or(inbound), ..party })
         };
-        SIDES.into_iter().filter_map(tied).collect()
+        SIDES.into_iter().filter_map(party).collect()
+    }
+
+    /// The caller of a restored, unanswered call, and the callees that have responded or else all that were called.
+    fn parties_in_setup(&self, locals: &Locals) -> Option<Vec<RemoteParty>> {
+        let (core, undone) = (&self.core, self.undone.as_ref()?);
+        let mut legs = Vec::from_iter(
+            undone
+                .setup
+                .as_ref()?
+                .0
+                .early
+                .iter()
+                .map(|part| restore_leg(part.clone(), Duration::ZERO, Instant::ORIGIN)),
+        );
+        if legs.is_empty() {
+            legs.extend(undone.invites.iter().filter(|out| !out.given_up).filter_map(|out| {
+                let invite = Message::parse(out.bytes.clone()).ok()?;
+                let ringing = Message::parse(Builder::response(&invite, 180, None, UNKNOWN_TAG).finish()).ok()?;
+                Some(Leg { attempt: out.attempt, ..Leg::of_dialog((Dialog::uac(&invite, &ringing)?, out.flow, false)) })
+            }));
+        }
+        let callee = |leg: Leg| {
+            let target = core.resources.acquired_target(leg.attempt)?;
+            Some((leg, Source::at(target), !matches!(target, Target::Trunk(_))))
+        };
+        let caller = core.caller.as_ref()?;
+        let calling = self.caller_dialog(&caller.tag).zip(core.invite.as_ref()).map(|(dialog, invite)| {
+            (
+                Leg::new(dialog, caller.flow, caller.roams, invite, locals),
+                caller.source.clone(),
+                caller.source.registers(),
+            )
+        });
+        let all = calling.into_iter().chain(legs.into_iter().filter_map(callee));
+        let party = |(leg, source, registers): (Leg, Source, bool)| {
+            let locals = locals.for_trunk(source.trunk().map(|trunk| &**trunk));
+            RemoteParty::of_leg(&leg, &locals, registers.then(|| source.clone()), source.is_certified())
+        };
+        Some(all.filter(|(leg, ..)| !leg.flow.is_between_calls() && !leg.is_local()).map(party).collect())
+    }
+
+    fn caller_dialog(&self, tag: &str) -> Option<Dialog> {
+        Dialog::uas(self.core.invite.as_ref().filter(|_| !self.core.is_placed())?, tag)
+    }
+
+    /// For a restored call whose caller had no dialog: the one that it has if the previous node went on with the call, and
+    /// one that it cannot have. The caller is then the first of the [`Self::remote_parties`].
+    #[must_use]
+    pub fn unexpected_caller_dialogs(&self) -> Option<[Dialog; 2]> {
+        let caller = self.core.caller.as_ref().filter(|it| !it.has_dialog && !it.flow.is_between_calls())?;
+        Some([self.caller_dialog(&caller.tag)?, self.caller_dialog(UNKNOWN_TAG)?])
     }
 
     /// Each remote party of a restored call, with its flow on the previous node and the one that a takeover would use.

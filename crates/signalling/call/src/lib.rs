@@ -19,6 +19,7 @@ pub mod record;
 pub mod rejection;
 pub mod tail;
 
+mod audio_watch;
 mod bridge;
 mod call;
 mod callbacks;
@@ -53,7 +54,7 @@ pub use self::core::actions::MAX_ACTIONS;
 pub use call::Call;
 pub use callbacks::Callbacks;
 pub use context::{Context, Local, Locals};
-pub use edge::{Dependence, TiedParty};
+pub use edge::{Dependence, RemoteParty};
 pub use effect::Effect;
 pub use error::Error;
 pub use id::CallId;

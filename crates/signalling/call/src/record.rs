@@ -31,7 +31,7 @@ pub const QUEUE_TIMEOUT: &str = "queue timeout";
 /// The CDR reason for a call that a party has ended on another node.
 pub const ENDED_ELSEWHERE: &str = "ended elsewhere";
 /// The CDR reason for a call that ended while its node was down.
-pub(crate) const ENDED_WHILE_DOWN: &str = "ended_while_down";
+pub const ENDED_WHILE_DOWN: &str = "ended_while_down";
 /// The reason in the extra row of a carrier's answer that was released at once.
 pub const NOT_USED: &str = "answer not used";
 /// The CDR reason of a call that a fraud incident ends.
@@ -58,16 +58,17 @@ pub enum Record {
 }
 
 /// Who ended a call.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the field's own words")]
 pub enum EndedBy {
     Caller,
     Callee,
+    #[default]
     Switch,
 }
 
 /// One CDR row, with fields in CSV column order. Unknown text fields are empty.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Row {
     /// The call.
     pub call: CallId,

@@ -3,6 +3,7 @@
 
 pub(crate) mod answered;
 pub(crate) mod audio;
+pub(crate) mod audio_presence;
 pub(crate) mod charging;
 pub(crate) mod credit_control;
 mod diagnosis;

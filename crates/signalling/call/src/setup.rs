@@ -1,6 +1,7 @@
 //! Call setup up to the answer: the INVITE to the callee, its responses, forks and redirections, and the responses to
 //! the caller.
 
+pub(crate) mod adoption;
 pub(crate) mod attempts;
 pub(crate) mod blocking;
 pub(crate) mod caller_probe;

@@ -2,7 +2,8 @@
 //! another node restores the call from it (`restore`).
 //!
 //! An answered call continues at once (`moving`): a re-INVITE (`reinvite`) moves both parties to the new node. For an
-//! unanswered call the callee is dialled again (`restart_setup`). Other operations in progress are rolled back
+//! unanswered call the callee is dialled again (`restart_setup`), unless it has
+//! answered meanwhile (`crate::setup::adoption`). Other operations in progress are rolled back
 //! (`undo`). A party that only the previous node can reach keeps signalling through that node (`crate::edge`).
 
 pub(crate) mod checkpoint;

@@ -1,4 +1,4 @@
-//! The part of a call that a standalone node keeps on disk, so that it can end the call after a crash. Unlike a
+//! The part of a call that its node keeps on disk, so that it can end the call after a crash. Unlike a
 //! checkpoint it has no SDP, and so no SRTP keys.
 
 use crate::call::Call;
@@ -72,7 +72,7 @@ impl Call {
         serialise(&teardown)
     }
 
-    /// The open CDR row of an unanswered call. It has no end and no egress Call-ID, which marks it as provisional.
+    /// The open CDR row of an unanswered call. It has no end and no status, which marks it as provisional.
     #[must_use]
     pub fn unanswered_row(&self, cx: &Context<'_>, now: Now) -> Option<Row> {
         let caller = self.core.caller.as_deref().filter(|_| !self.is_set_up())?;
@@ -80,7 +80,7 @@ impl Call {
             let ending = Ending::new(0, 0, EndedBy::Switch, "");
             charging::row(&self.core, &Env::new(cx, now), caller, &Callee::default(), &ending, true)
         });
-        Some(Row { ended: row.started, egress_call_id: Arc::default(), ..row })
+        Some(Row { ended: row.started, ..row })
     }
 
     /// Creates a call that only sends BYE to both parties of a crashed one, or 500 and CANCEL if that was unanswered. It

@@ -243,6 +243,13 @@ impl Dialog {
         self.write(Method::Ack.token(), invite_seq, via, max_forwards)
     }
 
+    /// Builds an OPTIONS that repeats the last CSeq, so that the peer still accepts every later request of the node that
+    /// has the dialog. The peer may reject it with 500 (RFC 3261 §12.2.2).
+    #[must_use]
+    pub fn probe(&self, via: impl Display, max_forwards: u8) -> Builder {
+        self.write(Method::Options.token(), self.local_seq, via, max_forwards)
+    }
+
     fn write(&self, method: &str, seq: u32, via: impl Display, max_forwards: u8) -> Builder {
         let strict = self.strict_router();
         let uri = strict.unwrap_or(&self.remote_target);

@@ -36,6 +36,8 @@ pub struct Stall {
     expected_gap: AtomicU64,
     stale_until: AtomicU64,
     woken: AtomicU64,
+    /// The last tick before the latest stall, in microseconds.
+    began: AtomicU64,
     pauses: Mutex<Pauses>,
 }
 
@@ -81,6 +83,12 @@ impl Stalled {
 }
 
 impl Stall {
+    /// When the process stopped running, if a tick has just noticed a stall.
+    pub fn recent_start(&self, now: Instant) -> Option<Instant> {
+        let [woken, began] = [&self.woken, &self.began].map(|time| Instant::from_micros(time.load(Ordering::Acquire)));
+        (woken != Instant::ORIGIN && now.since(woken) < UNSURE).then_some(began)
+    }
+
     /// Records a timer tick; call it many times per second. Returns whether the process may have stalled without the
     /// monotonic clock advancing, in which case timers have not expired as they should.
     pub fn tick(&self, now: Now) -> bool {
@@ -90,6 +98,7 @@ impl Stall {
         let (since, wall_since) = (now.since(last), Duration::from_millis(wall_since));
         let by_wall = since <= LONG && wall_since > since + LONG;
         if last != Instant::ORIGIN && (since > LONG || by_wall) {
+            self.began.store(last.as_micros(), Ordering::Release);
             self.woken.store(now.as_micros(), Ordering::Release);
             self.stale_until.store((now + STALE_WINDOW).as_micros(), Ordering::Release);
         }

@@ -186,3 +186,11 @@ fn balances_on_an_invoice_are_whole_minor_units_that_add_up() {
     assert_eq!(balances(&february), ["-1.23", "0.00", "7.58"]);
     assert_eq!((february.summary.unwrap().payments.as_str(), world.balance()), ("10.00", money("7.575")));
 }
+
+#[test]
+fn correction_of_a_cdr_is_invoiced() {
+    let mut world = World::new("EUR", "");
+    world.call("01-20T10:00", "10", &[]);
+    world.call("01-20T10:01", "-4", &[(Column::Answered, ""), (Column::Corrects, "1")]);
+    assert_eq!(lines(&world.close("2027-01")), ["calls 6.00"]);
+}

@@ -101,11 +101,6 @@ impl Booked {
         }
     }
 
-    /// Whether a row's charge is posted to the ledger, so that the row can no longer be withdrawn.
-    pub(super) const fn has(&self, number: u64) -> bool {
-        number < self.place
-    }
-
     /// Whether a row certainly belongs to a call of this process.
     fn is_own(&self, number: u64) -> bool {
         number >= self.first && !self.others.iter().any(|others| others.contains(&number))
@@ -173,11 +168,14 @@ impl State {
     /// Whether a posting of the rows below `until` completes the charges of this node's earlier processes and of
     /// removed nodes. Their rows must all be below `until`, and must have been ready for `SETTLING`.
     pub(crate) fn settles(&mut self, until: u64, others: &[NodeId], now: Instant) -> bool {
-        let waits = |why: OrphanReason| matches!(why, OrphanReason::Left | OrphanReason::Closed);
         let is_clean = until >= self.booked.first
             && self.booked.others.last().is_none_or(|last| last.end <= until)
             && others.iter().all(|node| self.past.has_asked(*node))
-            && !self.orphans.values().flatten().any(|orphan| waits(orphan.why));
+            && self
+                .orphans
+                .values()
+                .flatten()
+                .all(|orphan| orphan.why == OrphanReason::Abandoned || orphan.is_continued);
         let since = if is_clean { *self.booked.clean.get_or_insert(now) } else { now };
         self.booked.clean = is_clean.then_some(since);
         is_clean && now.since(since) >= SETTLING
@@ -192,7 +190,9 @@ impl Outbox {
             let mut unposted = Vec::new();
             self.force()?;
             self.read(&mut Reader::at(rows.start), rows.end, |_, value| {
-                unposted.extend(Finished::read(value).ok().filter(|it| it.row.deal.is_some() && !it.is_booked));
+                unposted.extend(
+                    Finished::read(value).ok().filter(|it| crate::finished::is_priced(&it.row) && !it.is_booked),
+                );
                 true
             })?;
             let (mut state, mut batch) = (self.state(), Batch::default());

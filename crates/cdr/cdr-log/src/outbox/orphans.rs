@@ -1,31 +1,23 @@
-//! Orphaned rows, of calls that this process does not carry: open rows from before this node restarted or of calls that
-//! another node may have taken over, and rows closed just before a crash, which the standby may not know about. They
-//! wait until it is known which node closes them, so that every call gets exactly one final row.
+//! Orphaned rows, of calls that this process does not carry: from before a restart, of calls that another node may have
+//! taken over, and of removed nodes. They stay open until they are [merged](crate::observations) into their calls' CDRs.
 
-use super::reader::Reader;
 use super::{Outbox, State, close_orphan};
 use crate::error::{Error, failed};
 use crate::finished::{Finished, row_of, written};
-use crate::op::{Batch, row_key, row_number};
+use crate::op::Batch;
 use call::CallId;
 use call::record::Row;
 use primitives::clock::Wall;
 use rustc_hash::FxHashMap;
 use std::time::Duration;
 
-/// How long this node remembers that it took a call over (key `t` + call). The previous owner asks within this time.
-const REMEMBERED: Duration = Duration::from_hours(7 * 24);
+/// How long this node remembers that it took a call over (key `t` + call), or wrote its final row (`u`). Without a
+/// history, only this prevents a second charge.
+pub(crate) const REMEMBERED: Duration = Duration::from_hours(7 * 24);
 
-/// If a call's CDR was finalised within this time before a crash, the standby node may have missed the end of the call
-/// and taken it over. This affects only releases before inter-node protocol 9; later ones [defer](crate::Handle::defer)
-/// the row until the standby confirms the end.
-pub(crate) const LAST_MOMENTS: Duration = Duration::from_secs(3);
 /// After another node takes a call from this one, how long this node answers queries about the call with "undecided". A
 /// node that asks all members in turn may have asked the new owner before the call arrived there.
 const PASSED_ON: Duration = Duration::from_secs(5);
-/// Rows closed just before a crash are exported after this timeout even if their calls are still undecided, so that a
-/// long outage of another node does not block them.
-const HELD_UP: Duration = Duration::from_secs(60);
 
 /// Rows processed per batch.
 const PAGE: usize = 1_024;
@@ -35,17 +27,23 @@ const PAGE: usize = 1_024;
 pub(crate) struct Orphan {
     pub(crate) key: [u8; 9],
     pub(crate) why: OrphanReason,
+    /// Another node has taken the call over, so this row can at most correct its CDR.
+    pub(crate) is_continued: bool,
+}
+
+impl Orphan {
+    pub(crate) const fn new(key: [u8; 9], why: OrphanReason) -> Self {
+        Self { key, why, is_continued: false }
+    }
 }
 
 /// Why a row is orphaned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum OrphanReason {
-    /// An earlier process left the row open.
+    /// An earlier process or a removed node left the row open.
     Left,
     /// This process abandoned the call.
     Abandoned,
-    /// The row is finished, but the call's standby may not know that.
-    Closed,
 }
 
 /// All orphaned rows, bounded by the calls that one node carries.
@@ -78,24 +76,6 @@ impl Retaken {
 }
 
 impl Outbox {
-    /// Finds the rows that an earlier process finished shortly before `last_alive`.
-    pub(crate) fn find_closed(&self, last_alive: Wall) -> Result<(), Error> {
-        let since = last_alive.0.saturating_sub(u64::try_from(LAST_MOMENTS.as_millis()).unwrap_or(0));
-        let (passed, mut closed) = (self.state().passed_by_files(), Vec::new());
-        self.read(&mut Reader::at(passed), u64::MAX, |number, value| {
-            // The export quarantines unreadable rows.
-            let row = row_of(value).ok().filter(|row| row.is_final && row.ended.0 >= since);
-            closed.extend(row.map(|row| (row.call, number)));
-            true
-        })?;
-        let mut state = self.state();
-        for (call, number) in closed {
-            let orphan = Orphan { key: row_key(number), why: OrphanReason::Closed };
-            state.orphans.entry(call).or_default().push(orphan);
-        }
-        Ok(())
-    }
-
     /// Turns every open row of an earlier process into a final one.
     pub(crate) fn close_orphans(&self) -> Result<usize, Error> {
         let closed = {
@@ -120,7 +100,9 @@ impl Outbox {
         let mut from = b"t".to_vec();
         loop {
             let (mut state, mut batch, mut last) = (self.state(), Batch::default(), None);
-            for (key, value) in state.log.from(&from).take_while(|(key, _)| key.starts_with(b"t")).take(PAGE) {
+            for (key, value) in
+                state.log.from(&from).take_while(|(key, _)| matches!(key.first(), Some(b't' | b'u'))).take(PAGE)
+            {
                 if postcard::from_bytes::<u64>(value).is_ok_and(|at| at < oldest) {
                     batch.delete(key);
                 }
@@ -147,7 +129,7 @@ impl State {
                 let value = self.log.get(key).unwrap_or_default().to_vec();
                 match row_of(&value) {
                     Ok(row) => {
-                        let orphan = Orphan { key: *key, why: OrphanReason::Left };
+                        let orphan = Orphan::new(*key, OrphanReason::Left);
                         self.orphans.entry(row.call).or_default().push(orphan);
                         end(&mut ends, key, row, ended)?;
                         found += 1;
@@ -158,12 +140,6 @@ impl State {
             self.write(ends)?;
         }
         Ok(found)
-    }
-
-    /// Whether the CSV export must wait for a decision on rows that were closed just before a crash. `age` is the time
-    /// since this process started.
-    pub(crate) fn is_held_up(&self, age: Duration) -> bool {
-        age < HELD_UP && self.orphans.values().flatten().any(|orphan| orphan.why == OrphanReason::Closed)
     }
 
     /// The call's takeover count when this node last carried it; see [`crate::Handle::waiting_takeovers`].
@@ -178,20 +154,10 @@ impl State {
         open.filter(|row| row.is_final).map(|row| row.duration_ms).max()
     }
 
-    /// Records that another node may have taken over a call, and may therefore be the one to finalise its CDR. Deletes
-    /// the call's rows from before this process took it over, because newer rows replace them.
-    pub(crate) fn doubt(&mut self, call: CallId) -> Result<(), Error> {
-        let left = if self.retaken.has(call) { self.resolve(call, false) } else { Ok(0) };
-        self.retaken.0.remove(&call);
-        left.map(|_| ())
-    }
-
     /// Gives up a live call, whose open rows then wait for a decision on which node closes them; see
     /// [`Outbox::abandon`].
     pub(crate) fn abandon(&mut self, call: CallId, ended: Wall) {
-        if let Err(error) = self.doubt(call) {
-            tracing::error!(%error, "cdr: failed to delete a call's open CDR from before this node was restarted or fenced; the call may get two CDRs");
-        }
+        self.retaken.0.remove(&call);
         let keys = self.forget_open(call);
         if keys.is_empty() {
             return;
@@ -199,7 +165,7 @@ impl State {
         if let Err(error) = self.end_all(call, &keys, ended) {
             tracing::error!(%error, "cdr: failed to store the end time of a call that this node gave up to another node; after a restart its duration may be too long");
         }
-        let orphans = keys.into_iter().map(|key| Orphan { key, why: OrphanReason::Abandoned });
+        let orphans = keys.into_iter().map(|key| Orphan::new(key, OrphanReason::Abandoned));
         self.orphans.entry(call).or_default().extend(orphans);
     }
 
@@ -214,22 +180,47 @@ impl State {
         self.write(ends)
     }
 
-    /// Settles the undecided CDR rows of a call that this process does not handle, and returns their count. If
-    /// `is_ours`, no other node took the call over, so the rows are finalised here. Otherwise they are left to the node
-    /// that did.
+    /// Deletes the open rows of a call that certainly continues on another node.
+    pub(crate) fn discard(&mut self, call: CallId) -> Result<(), Error> {
+        let mut batch = Batch::default();
+        self.retaken.0.remove(&call);
+        self.delete_teardown(&mut batch, call);
+        self.forget_open(call).into_iter().for_each(|key| batch.delete(key));
+        self.write(batch)?;
+        self.pass_on(call)
+    }
+
+    /// A call's orphaned rows.
+    pub(crate) fn observations(&self, call: CallId) -> Vec<Finished> {
+        let orphans = self.orphans.get(&call).into_iter().flatten();
+        // They were readable when they became orphans.
+        orphans.filter_map(|orphan| Finished::read(self.log.get(&orphan.key)?).ok()).collect()
+    }
+
+    /// Finalises the rows from this node's last ownership of a call if it `is_ours`, and deletes all other orphaned rows of
+    /// it. Returns the count of the former.
     pub(crate) fn resolve(&mut self, call: CallId, is_ours: bool) -> Result<usize, Error> {
-        let Some(rows) = self.orphans.remove(&call) else { return Ok(0) };
-        let (count, mut rows) = (rows.iter().filter(|row| row.why != OrphanReason::Closed).count(), rows.into_iter());
-        while let Some(orphan) = rows.next() {
-            if let Err(error) = self.resolve_one(&orphan, is_ours) {
-                self.orphans.entry(call).or_default().extend(std::iter::once(orphan).chain(rows));
-                return Err(error);
-            }
+        let mut rows = self.observations(call);
+        rows.retain(|found| Some(found.row.takeovers) == self.waiting_takeovers(call));
+        let is_new = is_ours && !self.has_published(call);
+        self.replace_orphans(call, if is_new { &rows } else { &[] }).map(|()| rows.len())
+    }
+
+    /// Atomically replaces a call's orphaned rows with the finished rows that they add to its CDRs.
+    pub(crate) fn replace_orphans(&mut self, call: CallId, added: &[Finished]) -> Result<(), Error> {
+        let (Some(orphans), mut batch) = (self.orphans.get(&call), Batch::default()) else { return Ok(()) };
+        orphans.iter().for_each(|orphan| batch.delete(orphan.key));
+        if added.iter().any(|found| found.row.is_final) {
+            note_published(&mut batch, call);
         }
-        if !is_ours {
-            self.pass_on(call)?;
-        }
-        Ok(count)
+        self.append(batch, added)?;
+        self.orphans.remove(&call);
+        if self.log.get(&published_key(call)).is_some() { Ok(()) } else { self.pass_on(call) }
+    }
+
+    /// Whether this node has written the final row of a call that it no longer carries, after a takeover or a merge.
+    pub(crate) fn has_published(&self, call: CallId) -> bool {
+        self.log.get(&published_key(call)).is_some() || self.has_taken(call) && !self.orphans.contains_key(&call)
     }
 
     /// Records that another node will finalise this call's CDR. This node must stop reporting that it once took the
@@ -244,22 +235,6 @@ impl State {
         // `forget_taken` expires entries by the first number, and earlier releases read it as a takeover.
         batch.put(taken_key(call), postcard::to_allocvec(&(now, until)).map_err(failed)?);
         self.write(batch)
-    }
-
-    fn resolve_one(&mut self, orphan: &Orphan, is_ours: bool) -> Result<(), Error> {
-        let mut batch = Batch::default();
-        batch.delete(orphan.key);
-        if let Some(number) = row_number(&orphan.key) {
-            // Withdraw the row unless it is already exported or posted.
-            let is_there = !is_ours && number >= self.passed_by_files() && !self.booked.has(number);
-            return if is_there { self.write(batch) } else { Ok(()) };
-        }
-        let Some(value) = self.log.get(&orphan.key).map(<[u8]>::to_vec) else { return Ok(()) };
-        match row_of(&value) {
-            Ok(row) if is_ours => self.append(batch, &[Finished::own(row)]),
-            Ok(_) => self.write(batch),
-            Err(error) => self.set_aside(&orphan.key, &value, &error),
-        }
     }
 
     /// Whether this node took the call over and has not lost it since.
@@ -297,6 +272,15 @@ pub(crate) fn note_taken(batch: &mut Batch, row: &Row, now: Wall) {
     // Writing a number to a vector cannot fail.
     let at = postcard::to_allocvec(&now.0).expect("a number can be written");
     batch.put(taken_key(row.call), at);
+}
+
+/// Adds to `batch` that a call has a final row, whatever orphaned rows it has here.
+pub(crate) fn note_published(batch: &mut Batch, call: CallId) {
+    batch.put(published_key(call), postcard::to_allocvec(&supervise::now().wall.0).expect("a number can be written"));
+}
+
+fn published_key(call: CallId) -> [u8; 15] {
+    call_key(b'u', call)
 }
 
 fn taken_key(call: CallId) -> [u8; 15] {

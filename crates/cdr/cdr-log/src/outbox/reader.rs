@@ -74,9 +74,7 @@ impl Outbox {
     pub(crate) fn visible(&self, waits: bool) -> Result<u64, Error> {
         let bound = {
             let state = self.state();
-            if state.is_held_up(self.age()) {
-                return Ok(0);
-            }
+
             let copied = if waits { state.lag.bound(supervise::now().mono) } else { u64::MAX };
             copied.min(state.log.next_row())
         };

@@ -7,7 +7,7 @@ use super::replicas::Copy;
 use super::sinks::EXPORTED_KEY;
 use super::{Outbox, RowName, State, close_orphan, name_of};
 use crate::error::{Error, failed};
-use crate::finished::{Finished, written};
+use crate::finished::Finished;
 use crate::log::number_of;
 use crate::op::{Batch, OUTDATED_KEY, Op, row_number};
 use crate::wire::Page;
@@ -50,9 +50,7 @@ impl Outbox {
     /// Finished rows below `booked` were already posted to the ledger by an earlier process.
     pub(crate) fn recall(&self, alive: Wall, rows: Vec<Op>, booked: u64) -> Result<(usize, usize), Error> {
         let here = self.finished_names()?;
-        let counts = self.state().recall(alive, rows, (&here, booked))?;
-        self.find_closed(alive)?;
-        Ok(counts)
+        self.state().recall(alive, rows, (&here, booked))
     }
 
     /// The local finished rows, including exported ones that are still in the log.
@@ -118,7 +116,7 @@ impl State {
             }
             match Finished::read(&value) {
                 Ok(found) if here.contains(&name_of(&found.row)) => {}
-                Ok(found) if key.starts_with(b"o") => open.push(found.row),
+                Ok(found) if key.starts_with(b"o") => open.push(found),
                 Ok(mut found) => {
                     found.row.extension.is_exported |= row_number(&key).is_some_and(|number| number < exported);
                     let is_booked = found.is_booked || row_number(&key).is_some_and(|number| number < booked);
@@ -132,13 +130,13 @@ impl State {
         // Nothing else changes an earlier incarnation's rows; they wait for this recovery.
         let left = self.orphans.values().flatten().filter(|orphan| orphan.why == OrphanReason::Left);
         left.for_each(|orphan| batch.delete(orphan.key));
-        let (calls, now) = (open.iter().map(|row| row.call).collect::<Vec<_>>(), supervise::now().wall);
-        for (key, mut row) in keys.iter().zip(open) {
+        let (calls, now) = (open.iter().map(|found| found.row.call).collect::<Vec<_>>(), supervise::now().wall);
+        for (key, Finished { mut row, origin, .. }) in keys.iter().zip(open) {
             close_orphan(&mut row, alive);
             if row.takeovers > 0 {
                 note_taken(&mut batch, &row, now);
             }
-            batch.put(key, written(&row)?);
+            batch.put(key, Finished::bytes(&row, origin.as_ref())?);
         }
         self.append(batch, &finished)?;
         self.orphans.retain(|_, rows| {
@@ -146,7 +144,7 @@ impl State {
             !rows.is_empty()
         });
         for (call, key) in calls.iter().zip(&keys) {
-            self.orphans.entry(*call).or_default().push(Orphan { key: *key, why: OrphanReason::Left });
+            self.orphans.entry(*call).or_default().push(Orphan::new(*key, OrphanReason::Left));
         }
         self.past.until = alive;
         Ok((calls.len(), finished.len()))

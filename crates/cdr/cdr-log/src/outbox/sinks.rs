@@ -9,6 +9,8 @@ use crate::error::Error;
 use crate::log::{cursor_key, number_of};
 use crate::op::{Batch, Op, row_key};
 
+/// The name under which the embedded CDR store is fed. No configured sink may have it.
+pub const STORE_SINK: &str = "store";
 /// The prefix of the sinks' reader names.
 const SINK: &str = "sink:";
 /// The reader name of the event log.
@@ -28,6 +30,11 @@ impl State {
         self.log.from(&prefix).map_while(move |(key, value)| {
             Some((std::str::from_utf8(key.strip_prefix(&prefix[..])?).ok()?, number_of(value)))
         })
+    }
+
+    /// The first row that the history lacks; `None` if it is switched off.
+    pub(crate) fn history_cursor(&self) -> Option<u64> {
+        self.log.get(&cursor_key(&reader_name(STORE_SINK))).map(number_of)
     }
 
     /// Returns a sink's cursor. A new sink starts at the first row that is not in a CSV file yet.

@@ -1,4 +1,4 @@
-//! What a standalone node needs to end its calls after a crash. The values are opaque here, and are not replicated.
+//! What a node needs to end its calls after a crash. The values are opaque here, and are not replicated.
 
 use super::orphans::call_key;
 use super::{FINAL, Outbox, State};
@@ -12,7 +12,7 @@ const KIND: u8 = b'd';
 
 impl Handle {
     /// Stores a call's [teardown](call::Call::teardown) until its final row is closed. The same write opens `row`, unless
-    /// it is unanswered and the call has an open row already.
+    /// it is unanswered and the call has an open row of a later attempt.
     ///
     /// # Errors
     /// As [`Handle::put`].
@@ -21,22 +21,35 @@ impl Handle {
         if state.log.get(&key) != Some(&teardown[..]) {
             batch.put(key, teardown);
         }
-        let row = row.filter(|row| row.answered.is_some() || !state.open.rows.contains_key(&(call, FINAL)));
+        let row = row.filter(|row| {
+            row.answered.is_some()
+                || state
+                    .open
+                    .rows
+                    .get(&(call, FINAL))
+                    .is_none_or(|open| !open.is_answered && open.attempt <= row.attempt)
+        });
         let Some(row) = row else { return state.write(batch) };
         drop(state);
         self.outbox.put_open_with(batch, row)
     }
 
-    /// Removes and returns the teardowns that earlier processes have left.
+    /// Returns the teardowns that earlier processes have left, once. They stay on disk until [`Self::delete_teardown`].
+    #[must_use]
+    pub fn take_teardowns(&self) -> Vec<Vec<u8>> {
+        std::mem::take(&mut self.outbox.state().left_teardowns)
+    }
+
+    /// Deletes such a teardown, unless this process has taken the call over and replaced it.
     ///
     /// # Errors
     /// [`Error::Storage`].
-    pub fn take_teardowns(&self) -> Result<Vec<Vec<u8>>, Error> {
+    pub fn delete_teardown(&self, call: CallId) -> Result<(), Error> {
         let (mut state, mut batch) = (self.outbox.state(), Batch::default());
-        let keys = std::mem::take(&mut state.left_teardowns);
-        let teardowns = keys.iter().filter_map(|key| state.log.get(key).map(<[u8]>::to_vec)).collect();
-        keys.iter().for_each(|key| batch.delete(key));
-        state.write(batch).map(|()| teardowns)
+        if !state.is_open(call) {
+            state.delete_teardown(&mut batch, call);
+        }
+        state.write(batch)
     }
 }
 
@@ -44,9 +57,8 @@ impl Outbox {
     /// Lists the teardowns of earlier processes, before this one adds any.
     pub(super) fn find_teardowns(&self) {
         let mut state = self.state();
-        let keys =
-            state.log.from(&[KIND]).map(|(key, _)| key.to_vec()).take_while(|key| key.starts_with(&[KIND])).collect();
-        state.left_teardowns = keys;
+        let stored = state.log.from(&[KIND]).take_while(|(key, _)| key.starts_with(&[KIND]));
+        state.left_teardowns = stored.map(|(_, teardown)| teardown.to_vec()).collect();
     }
 }
 

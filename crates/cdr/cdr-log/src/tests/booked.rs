@@ -110,6 +110,10 @@ impl Cluster for Node {
         Box::pin(async { None })
     }
 
+    fn has_call(&self, _: call::CallId) -> bool {
+        false
+    }
+
     fn takeover_claims(&self, _: &[CallId]) -> TakeoverClaims {
         TakeoverClaims::default()
     }
@@ -142,6 +146,10 @@ impl Ledger for Node {
 
     fn successors_have_reported<'a>(&'a self, _: &'a [(NodeId, u64)]) -> Heard<'a> {
         Box::pin(async { self.hears.load(Ordering::Relaxed) })
+    }
+
+    fn note_inherited(&self, _: schema::Name) -> crate::Booked<'_> {
+        unreachable!("no node is removed")
     }
 
     fn book(&self, booking: Booking) -> Booked<'_> {

@@ -4,7 +4,7 @@ use super::super::lag::TIMEOUT;
 use super::super::op::{Op, ROWS, row_key};
 use super::super::outbox::reader::Reader;
 use super::super::outbox::replicas::ROWS_KEPT;
-use super::super::removed_nodes::Verdict;
+
 use super::super::wire::{Mark, Part};
 use super::*;
 use placement::NodeId;
@@ -229,16 +229,15 @@ fn no_row_is_seen_outside_before_it_has_a_copy_or_has_waited() {
     assert_eq!(calls, ["7.1.1", "7.1.2", "7.1.5"]);
 }
 
-/// Takes over the rows that are decided; `theirs` says which node has a call. The process may die once the finished
-/// rows are taken.
-fn inherit(outbox: &Outbox, verdict: impl Fn(u64) -> Verdict, dies: bool) -> u64 {
+/// Takes over the rows. The process may die once the finished rows are taken.
+fn inherit(outbox: &Outbox, dies: bool) -> u64 {
     let copy = copy(outbox, NODE).expect("a copy");
     let (open, mut taken) = (outbox.open_rows_of(NODE).expect("reads"), 0);
     for kind in [b"r", b"o"].into_iter().take(if dies { 1 } else { 2 }) {
         let (page, next) = outbox.state().page_of(NODE, kind, kind).expect("reads");
         assert!(next.is_none(), "they fit in one page");
-        let verdicts: Vec<_> = page.iter().map(|removed| verdict(removed.found.row.call.call)).collect();
-        taken += outbox.state().take_over(&copy, page, &verdicts, &open).expect("takes");
+
+        taken += outbox.state().take_over(&copy, page, &open).expect("takes");
     }
     taken
 }
@@ -263,19 +262,15 @@ fn rows_of_a_removed_node_are_written_once_under_its_name_and_the_calls_of_other
     copying.send(vec![Op::Put(key, value)]);
     drop(ours);
 
-    let verdict = |call| match call {
-        2 => Verdict::Theirs,
-        3 => Verdict::Undecided,
-        _ => Verdict::Ours,
-    };
-    assert_eq!(inherit(&theirs, verdict, true), 3);
+    assert_eq!(inherit(&theirs, true), 3);
     stores[1].lose_unsynced();
     drop(theirs);
     let theirs = among_others(dir.path(), &stores[1]);
-    assert_eq!(inherit(&theirs, verdict, false), 5, "the death of the machine took the rows and the mark together");
-    assert_eq!(inherit(&theirs, verdict, false), 0);
-    assert_eq!(kept(&theirs).len(), 1, "the one that is not decided");
-    assert_eq!(inherit(&theirs, |_| Verdict::Ours, false), 1);
+    assert_eq!(inherit(&theirs, false), 7, "the death of the machine took the rows and the mark together");
+    assert_eq!(inherit(&theirs, false), 0);
+    for call in [1, 2, 3, 5] {
+        assert_eq!(theirs.state().resolve(row(call, 1).call, call != 2).expect("resolved"), 1);
+    }
     theirs.note_taken_over(NODE, copy(&theirs, NODE).expect("a copy")).expect("noted");
     theirs.export_all(Pace::unthrottled()).expect("exports");
     let rows = all(dir.path());
@@ -345,7 +340,7 @@ fn copies_of_a_cluster_that_is_lost_wait_for_their_nodes_and_are_written_then() 
     }
     let (page, _) = theirs.state().page_of(*former, b"r", b"r").expect("reads");
     let open = theirs.open_rows_of(*former).expect("reads");
-    let taken = theirs.state().take_over(copy_of_old, page, &[Verdict::Ours], &open).expect("takes");
+    let taken = theirs.state().take_over(copy_of_old, page, &open).expect("takes");
     assert_eq!(taken, 1);
     theirs.export_all(Pace::unthrottled()).expect("exports");
     let written = all(dir.path());
@@ -473,8 +468,8 @@ fn a_sink_backlog_stays_replicated_and_the_successor_delivers_it_without_exporti
 
         let copy = copy(&theirs, NODE).expect("a replica");
         let (page, _) = theirs.state().page_of(NODE, b"r", b"r").expect("reads");
-        let verdicts = vec![Verdict::Ours; page.len()];
-        theirs.state().take_over(&copy, page, &verdicts, &crate::removed_nodes::OpenRows::default()).expect("moved");
+
+        theirs.state().take_over(&copy, page, &crate::removed_nodes::OpenRows::default()).expect("moved");
         while successors_feed.deliver().expect("delivers") {}
         let ids = (20..=40).map(|call| format!("{}-1", row(call, 1).call));
         assert_eq!(successors_sink.ids(), ids.collect::<Vec<_>>());
@@ -521,8 +516,8 @@ fn successor_derives_events_from_exported_rows_that_were_not_committed() {
 
     let copy = copy(&theirs, NODE).expect("a replica");
     let (page, _) = theirs.state().page_of(NODE, b"r", b"r").expect("reads");
-    let verdicts = vec![Verdict::Ours; page.len()];
-    theirs.state().take_over(&copy, page, &verdicts, &crate::removed_nodes::OpenRows::default()).expect("moved");
+
+    theirs.state().take_over(&copy, page, &crate::removed_nodes::OpenRows::default()).expect("moved");
     let ids: Vec<_> = successor.read(10).expect("reads").iter().map(|row| row["id"].clone()).collect();
     assert_eq!(ids, [2, 3, 4].map(|call| format!("{}-1", row(call, 1).call)));
     consumer.close().expect("closes");
@@ -594,6 +589,8 @@ fn replica_from_an_outdated_disk_charges_nothing_if_its_node_was_already_removed
         let restarted = start();
         let (finished, _) = restarted.state().page_of(NODE, b"r", b"r").expect("reads");
         assert_eq!(finished[0].found.is_booked, was_removed);
-        assert_eq!(inherit(&restarted, |_| Verdict::Ours, false), 1 + u64::from(!was_removed));
+        assert_eq!(inherit(&restarted, false), 2);
+        restarted.close_orphans().expect("closed");
+        assert_eq!(restarted.pending(), 1 + u64::from(!was_removed));
     }
 }

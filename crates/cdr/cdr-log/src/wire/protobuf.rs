@@ -81,12 +81,21 @@ impl Wire for Option<Page> {
 
 impl Wire for TakeoverClaims {
     fn into_protobuf(self) -> Bytes {
-        proto::TakeoverClaims { taken: self.taken.into_wire(), undecided: self.undecided.into_wire() }.to_body()
+        proto::TakeoverClaims {
+            taken: self.taken.into_wire(),
+            undecided: self.undecided.into_wire(),
+            merge: self.merge.into_wire(),
+        }
+        .to_body()
     }
 
     fn from_protobuf(body: &[u8]) -> Option<Self> {
         let claims = proto::TakeoverClaims::from_body(body)?;
-        Some(Self { taken: Convert::from_wire(claims.taken)?, undecided: Convert::from_wire(claims.undecided)? })
+        Some(Self {
+            taken: Convert::from_wire(claims.taken)?,
+            undecided: Convert::from_wire(claims.undecided)?,
+            merge: Convert::from_wire(claims.merge)?,
+        })
     }
 }
 

@@ -72,9 +72,21 @@ impl Party {
             Self::Carrier(name) => Filter { egress_trunk: Some(name), ..all },
         };
         let mut finish = |call: OurCall| if ended.contains(&call.ended) { visit(call) } else { Ok(()) };
+        // A correction may end before or after its row, so they are collected first.
+        let mut corrections = BTreeMap::<String, Vec<Cdr>>::new();
+        cdr::scan(store, Filter { outcome: Some(Outcome::Answered), ..filter.clone() }, |row| {
+            if row.is_correction() {
+                corrections.entry(row.get(Column::Corrects).to_owned()).or_default().push(row.clone());
+            }
+            Ok::<_, Error>(())
+        })?;
+        corrections.values_mut().for_each(|rows| rows.sort_by_key(|row| row.integer(Column::Attempt)));
         // The calls that may continue, by call ID and by whether the charge is for inbound minutes.
         let mut open = BTreeMap::<(String, bool), Vec<OurCall>>::new();
         cdr::scan(store, filter, |row| {
+            if row.is_correction() {
+                return Ok(());
+            }
             let charges = self.charges(row);
             if charges.is_empty() && self.has_uncharged(row) {
                 finish(self.call(row, None))?;
@@ -82,6 +94,10 @@ impl Party {
             for (part, charge) in charges.iter().enumerate() {
                 let key = (row.get(Column::CallId).to_owned(), charge.role.is_inbound());
                 let mut call = OurCall { part, ..self.call(row, Some(charge)) };
+                for correction in corrections.get(row.id()).into_iter().flatten() {
+                    call = call.continued_by(&self.call(correction, self.charges(correction).get(part)));
+                    call.duration_ms = correction.integer(Column::CorrectedDurationMs).unwrap_or(call.duration_ms);
+                }
                 let mut earlier = open.remove(&key).unwrap_or_default();
                 if let Some(at) = call.predecessor(charge, &earlier) {
                     call = earlier.remove(at).continued_by(&call);

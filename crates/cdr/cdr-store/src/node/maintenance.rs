@@ -1,5 +1,6 @@
 //! A history's background work: loading CSV files, copying rows between nodes, and retention.
 
+use super::call_index::KEPT_SINCE;
 use super::{History, Node, TIMEOUT, unexpected};
 use crate::cluster::{COPIES, Member, by_priority};
 use crate::database::Database;
@@ -8,6 +9,7 @@ use crate::error::Result;
 use crate::files::CsvFiles;
 use crate::wire::{DayCopy, Reply, Request, Status};
 use cdr::Sink as _;
+use cdr::{CallIndex, Cdr};
 use primitives::clock::Wall;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -77,15 +79,36 @@ impl History {
     pub(crate) fn load(&self, files: &CsvFiles) -> Result<()> {
         if !self.0.progress.lock().has_loaded_files {
             // Opening creates the directory, or replaces a damaged one together with its record of loaded files.
-            self.0.database()?;
+            let database = self.0.database()?;
+            if !crate::files::has_loaded_files(&self.0.options.folder) {
+                database.set(KEPT_SINCE, &None::<Wall>)?;
+            }
             files.load(&self.0.options.folder, |rows| self.clone().write(rows).map(drop))?;
         }
         let (options, mut additions) = (&self.0.options, std::mem::take(&mut self.0.progress.lock().additions));
         // The times of files are not those of a simulation.
         let is_done = options.memory.is_some()
-            || files.load_added(&options.folder, &mut additions, |rows| self.clone().write(rows).map(drop))?;
+            || files.load_added(&options.folder, &mut additions, |rows| self.add(files, rows))?;
         let mut progress = self.0.progress.lock();
         (progress.has_loaded_files, progress.additions) = (is_done, additions);
+        Ok(())
+    }
+
+    /// Passes rows of added files on to be merged and charged. Those that may have been charged before are only stored.
+    fn add(&self, files: &CsvFiles, rows: &[Cdr]) -> Result<()> {
+        self.0.progress.lock().kept_since.ok_or_else(|| crate::error::failed("the history is still starting"))?;
+        let (covered, older): (Vec<Cdr>, Vec<Cdr>) = rows.iter().cloned().partition(|row| self.covers(row));
+        if !covered.is_empty() {
+            (files.merge)(covered)?;
+        }
+        if !older.is_empty() {
+            self.clone().write(&older)?;
+            metrics::counter!("tandem_cdr_observations_total", "result" => "too_old").increment(older.len() as u64);
+            tracing::warn!(
+                rows = older.len(),
+                "history: added CDRs are from a time of which the history is incomplete; they are not charged"
+            );
+        }
         Ok(())
     }
 
@@ -187,7 +210,7 @@ impl Node {
             let census = &self.progress.lock().census;
             (census.expected.clone(), census.tallies.clone())
         };
-        let mut fetched = BTreeSet::new();
+        let (mut fetched, mut kept_since) = (BTreeSet::new(), None);
         members.retain(|member| member.id != me && member.has_history);
         let (mut has_met_all, mut has_met_holders, mut of_others) = (true, true, Wall::default());
         for member in &members {
@@ -204,6 +227,7 @@ impl Node {
             }
             self.progress.lock().delivered.insert(member.id, status.delivered_until);
             of_others = of_others.max(status.complete_until);
+            kept_since = kept_since.max(Some(status.kept_since).filter(|since| since.0 > 0));
         }
         let saved: Option<Wall> = database.setting(COMPLETE)?.flatten();
         // A new holder cannot know what it lacks while the other holder is away.
@@ -211,6 +235,7 @@ impl Node {
             return Ok(());
         }
         self.find_losses(database, expected, has_met_all.then_some(fetched))?;
+        self.note_kept_since(database, kept_since)?;
         if !has_met_all {
             complete_until = Wall::default();
         }
@@ -249,12 +274,17 @@ impl Node {
         }
         if database.setting::<Option<Wall>>(COMPLETE)?.flatten().is_some() {
             database.set(COMPLETE, &None::<Wall>)?;
+            database.set(KEPT_SINCE, &None::<Wall>)?;
         }
         // A node that was switched off may have been switched on, and so have become a holder.
         let switched_off = self.progress.lock().switched_off.clone();
         for member in self.cluster.members().iter().filter(|it| holders.contains(it) || switched_off.contains(&it.id)) {
             if let Some(status) = self.meet(database, member)?.filter(|it| it.complete_until > Wall::default()) {
-                self.progress.lock().census.follow(status);
+                let mut progress = self.progress.lock();
+                // A holder of an older release cannot tell what has been charged.
+                progress.kept_since =
+                    Some(if status.kept_since.0 > 0 { status.kept_since } else { self.cluster.now() });
+                progress.census.follow(status);
             }
         }
         let days = database.days();

@@ -88,7 +88,12 @@ impl Lab {
     /// Runs the background work of all running nodes, whose logs are delivered up to this hour.
     fn settle(&self, hour: u64) {
         let nodes: Vec<_> = self.network.0.lock().values().cloned().collect();
-        let files = CsvFiles { folder: self.folder.path().to_owned(), escape: |text| text.replace('=', "%3D").into() };
+        let files = CsvFiles {
+            node: "fra-1".to_owned(),
+            merge: Box::new(|rows| panic!("an archive is charged: {rows:?}")),
+            folder: self.folder.path().to_owned(),
+            escape: |text| text.replace('=', "%3D").into(),
+        };
         for _ in 0..3 {
             for (_, node) in nodes.iter().filter(|(it, node)| it.has_history && !it.is_down && node.is_on()) {
                 node.load(&files).unwrap();
@@ -190,7 +195,12 @@ fn an_empty_new_holder_does_not_answer_in_place_of_the_other() {
 fn a_search_right_after_the_start_waits_for_the_first_round() {
     let (lab, rows) = (Lab::new(&["fra"], None), rows(1, 1));
     lab.node(1).write(&rows).unwrap();
-    let files = CsvFiles { folder: lab.folder.path().to_owned(), escape: |text| text.into() };
+    let files = CsvFiles {
+        node: "fra-1".to_owned(),
+        merge: Box::new(|rows| panic!("an archive is charged: {rows:?}")),
+        folder: lab.folder.path().to_owned(),
+        escape: |text| text.into(),
+    };
     let slow_feed = || {
         std::thread::sleep(Duration::from_millis(200));
         None
@@ -222,7 +232,7 @@ fn csv_files_of_earlier_releases_are_loaded_once_and_old_days_expire() {
     write("a.csv", "id,caller_in,ended\nold,1,2026-03-01T23:59:59.999Z\nkept,=1,2026-03-02T00:00:00.000Z\ncut\n");
     write("b.part", "id,ended\nunfinished,2026-03-03T00:00:00.000Z\n");
     lab.settle(1);
-    write("c.csv", "id,ended\nnew,2026-03-03T00:00:00.000Z\n");
+    write("fra-1-29990101T000000Z-1.csv", "id,ended\nnew,2026-03-03T00:00:00.000Z\n");
     lab.network.0.lock().clear();
     lab.join(1, "fra", true);
     lab.settle(1);

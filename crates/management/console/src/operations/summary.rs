@@ -24,6 +24,7 @@ pub(super) fn outcome(row: &Cdr) -> (Tone, String) {
     let status = || sip_status(row.integer(Column::SipCode).unwrap_or(0));
     match Fact::of(row).first().is_some_and(|fact| fact.measures.effective_attempts > 0) {
         _ if row.is_answered() => (Tone::Good, "Answered".to_owned()),
+        _ if row.is_correction() => (Tone::Neutral, "Correction".to_owned()),
         true if row.get(Column::EndedBy) == "caller" => (Tone::Neutral, "Cancelled".to_owned()),
         true => (Tone::Neutral, status()),
         false => (Tone::Bad, status()),
@@ -52,7 +53,7 @@ pub(super) fn of_ended(earlier: &[Cdr], last: &Cdr) -> (Tone, String) {
         _ if to.is_empty() => format!("Tandem rejected the call with {status}: {reason}."),
         _ => format!("Failed{at} with {status}: {reason}."),
     };
-    let failures = earlier.iter().filter(|row| !row.is_answered());
+    let failures = earlier.iter().filter(|row| !row.is_answered() && !row.is_correction());
     let failures: Vec<String> = failures.map(|row| format!("{} ({})", callee(row), row.get(Column::SipCode))).collect();
     if !failures.is_empty() {
         text += &format!(" Tried before: {}.", failures.join(", "));

@@ -198,7 +198,7 @@ impl Invoicing {
         let (only, by) = (vec![(Dimension::Payer, name.to_owned())], vec![Dimension::Currency]);
         let (store, query) = (self.store()?, TotalsQuery { since, until, only, by, ..TotalsQuery::default() });
         let totals = supervise::blocking(move || store.totals(&query)).await.map_err(|error| problem(&error.into()))?;
-        let charged = totals.groups.iter().find(|group| group.measures.charges > 0);
+        let charged = totals.groups.iter().find(|group| group.measures.has_charges());
         let currency = charged.map_or(UNKNOWN_CURRENCY, |group| &group.key.currency);
         let last =
             self.tables.billing_records(Some(name)).await?.iter().rev().find_map(|record| invoice_of(record).ok());

@@ -13,6 +13,9 @@ use std::time::Duration;
 use supervise::Service;
 use switch::Parts;
 
+/// The timeout for merging one batch of rows from added CDR files.
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(120);
+
 pub(super) fn open(parts: Arc<Parts>, policy: Arc<Policy>, site: String, options: Options) -> History {
     History::new(options, Box::new(Members { parts, policy, site, runtime: tokio::runtime::Handle::current() }))
 }
@@ -88,7 +91,16 @@ pub(super) fn services(control: &Control, file_every: Duration) -> Result<Vec<Se
     let interval = (file_every / 2).min(Duration::from_millis(500));
     let options = FeedOptions { name: STORE_SINK.to_owned(), batch_rows: 2_000, interval };
     let (writer, feed) = log.feed(options, Box::new(history.clone()))?;
-    let files = CsvFiles { folder: log.folder(), escape: cdr_log::csv_cell };
+    let index: Arc<dyn cdr::CallIndex> = Arc::new(history.clone());
+    log.merge_with(&index);
+    let (parts, runtime) = (Arc::clone(&control.parts), tokio::runtime::Handle::current());
+    let merge = Box::new(move |rows| {
+        let (parts, index) = (Arc::clone(&parts), Arc::clone(&index));
+        let merged = runtime.spawn(async move { parts.cdr.import(&*parts.calls, index, rows).await });
+        let merged = supervise::wait_for(IMPORT_TIMEOUT, merged).and_then(Result::ok);
+        merged.unwrap_or_else(|| Err("the import timed out".to_owned())).map_err(cdr::Error::Unavailable)
+    });
+    let files = CsvFiles { node: control.local.name.clone(), merge, folder: log.folder(), escape: cdr_log::csv_cell };
     let jobs = history.jobs(files, move || feed.complete_until()).map(|(name, job)| Service::repeating(name, job));
     Ok(jobs.into_iter().chain([writer]).collect())
 }

@@ -515,8 +515,12 @@ fn seconds_since(then: primitives::clock::Wall) -> u64 {
 /// The sorted call IDs above `after`, and whether there are more.
 fn ids_after(parts: &Parts, after: Option<CallId>) -> (Vec<CallId>, bool) {
     let all = parts.calls.directory.some(usize::MAX);
-    let mut ids: Vec<CallId> =
-        all.into_iter().map(|(id, _)| id).filter(|id| after.is_none_or(|after| *id > after)).collect();
+    let mut ids: Vec<CallId> = all
+        .into_iter()
+        .map(|(id, _)| id)
+        .chain(parts.calls.undecided())
+        .filter(|id| after.is_none_or(|after| *id > after))
+        .collect();
     ids.sort_unstable();
     let more = ids.len() > EXAMINED;
     ids.truncate(EXAMINED);

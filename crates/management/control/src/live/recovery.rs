@@ -4,13 +4,13 @@ use super::Control;
 use super::question::{Answer, Question};
 use crate::ControlPlane as _;
 use api::{Imported, Problem, show_time};
-use cdr::{Cdr, Charge, Column, Filter, Store};
+use cdr::{Column, Filter, Store};
 use ledger::credit::{Book, Calendar, Money};
 use ledger::{Change, Outcome, Payment, Recovery, Stage, StoredCharges, Usage};
 use primitives::clock::Wall;
 use raft_store::Handle;
 use raft_store::backup::{Backup, Head, Statement};
-use schema::{Account, Name, Prefix, Tables};
+use schema::Name;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -227,13 +227,13 @@ fn sum(store: &dyn Store, backup: &Backup, made: Wall) -> Result<(StoredCharges,
                 let mut calendar = Calendar::of(account.and_then(|it| it.timezone.as_deref()));
                 (calendar.day(made).0 - 1, calendar)
             });
-            let (day, amount) = (calendar.day(ended), posted(tables, row, &charge));
+            let (day, amount) = (calendar.day(ended), cdr_log::posted_amount(tables, row, &charge));
             // An earlier row without terms may be from an archive that no ledger was meant to post.
             let counts = ended > made || has_days && day.0 >= *first_day && charge.terms.is_some();
             if !counts || amount == Money::ZERO {
                 continue;
             }
-            if let Some((bundle, minutes)) = account.and_then(|account| bundle_of(account, row, &charge)) {
+            if let Some((bundle, minutes)) = account.and_then(|account| cdr_log::bundle_of(account, row, &charge)) {
                 let usage =
                     Usage { account: name.clone(), bundle, minutes, day, seconds: charge.billed_seconds, amount };
                 sums.add_usage(&usage, ended > made);
@@ -245,23 +245,4 @@ fn sum(store: &dyn Store, backup: &Backup, made: Wall) -> Result<(StoredCharges,
     // A call that a wrong clock has dated in the future must not cover calls that are yet to come.
     let now = supervise::now().wall;
     Ok((sums, latest.into_iter().map(|(node, ended)| (node, ended.min(now))).collect()))
-}
-
-/// A charge in its account's currency. Releases that wrote no terms converted it by the tables.
-fn posted(tables: &Tables, row: &Cdr, charge: &Charge) -> Money {
-    let rate = tables.accounts().get(charge.account.as_str()).filter(|_| charge.terms.is_none()).and_then(|account| {
-        rating::exchange::rate(tables, charge.currency.parse().ok()?, account.currency, row.time(Column::Started)?)
-    });
-    rate.map_or(Money(charge.posted().0.0), |rate| ledger::converted(charge.amount.to_decimal(), rate))
-}
-
-/// The name and minutes of the bundle that covers a charge.
-fn bundle_of(account: &Account, row: &Cdr, charge: &Charge) -> Option<(Name, u32)> {
-    let bundle = if charge.terms.is_some() {
-        account.bundles.iter().find(|bundle| Some(&*bundle.name) == charge.bundle())
-    } else {
-        let number = Prefix::leading(if charge.is_main { row.called_number() } else { &charge.number });
-        rating::covering_bundle(&account.bundles, charge.role, number, Prefix::leading(&charge.prefix))
-    };
-    bundle.map(|bundle| (bundle.name.clone(), bundle.minutes))
 }

@@ -326,6 +326,10 @@ impl Stream {
         self.parties.iter().filter_map(|party| party.last_sign).max()
     }
 
+    pub(super) fn quiet(&self, now: Instant) -> [Option<std::time::Duration>; 2] {
+        self.parties.each_ref().map(|party| party.last_sign.filter(|_| self.expects_both()).map(|last| now.since(last)))
+    }
+
     pub(super) fn lost(&self) -> u64 {
         self.parties.iter().map(|party| party.reception.lost()).sum()
     }

@@ -21,6 +21,8 @@ pub enum CallMessage {
     Timer,
     /// From this node: an asynchronous effect result, a media event or an operator command.
     Input(Box<Input>),
+    /// From the relay: how long each side has sent nothing.
+    Quiet([Option<std::time::Duration>; 2]),
     /// From this node: a request for the call's summary.
     Show(RpcReplyPort<Summary>),
     /// From this node: a request to place the call, or to add an action.
@@ -65,6 +67,8 @@ pub enum Move {
     /// This node was fenced (excluded from the cluster) and another node has taken the call over, so the call is
     /// dropped here.
     GiveUp,
+    /// The former node has returned, and this takeover has reached no party yet.
+    Yield,
 }
 
 /// A message to a call's actor.

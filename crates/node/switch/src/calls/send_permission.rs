@@ -47,11 +47,11 @@ impl SendPermission {
 
     /// Whether an effect must wait until this node is known to own the call, because it sends an in-dialog request that
     /// no party has `asked` for. A party's own request is safe to forward, because after a takeover it would have gone
-    /// to the new node.
+    /// to the new node. OPTIONS changes nothing.
     pub(super) fn holds_back(self, effect: &Effect, asked: bool) -> bool {
         self == Self::Restricted
             && !asked
-            && matches!(effect, Effect::Send { outline, .. } if outline.is_within)
+            && matches!(effect, Effect::Send { outline, to, .. } if outline.is_within && (outline.method != sip::Method::Options || to.is_between_calls()))
             && !effect.reports_cut_off()
     }
 }

@@ -102,6 +102,10 @@ pub(crate) struct Memory {
     pub(super) carries_until: Instant,
     /// Credit has been kept for a late answer.
     pub(super) keeps_credit: bool,
+    /// The standby has been sent a checkpoint in which the caller has a dialog.
+    pub(super) has_replicated_dialog: bool,
+    /// A callee's 487 that may be the work of another node, and until when the call waits to find that out.
+    pub(super) cancelled: Option<Box<(sip::Message, sip::Flow, Instant)>>,
     /// The call's SIP trace.
     pub(crate) trace: CallTrace,
 }

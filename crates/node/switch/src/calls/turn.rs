@@ -6,6 +6,7 @@
 //! call's ID ([`super::span`]).
 
 mod api;
+mod ownership;
 mod storing;
 mod trying;
 
@@ -21,8 +22,7 @@ use super::span;
 use crate::counters;
 use crate::effects::{Performed, Waited};
 use crate::feed::Report;
-use crate::takeover::reclaim::StoredTeardown;
-use ::call::effect::{Event, MediaSide, Point};
+use ::call::effect::{Event, MediaSide};
 use ::call::record::Record;
 use ::call::{Call, CallId, Effect, Input};
 use bytes::Bytes;
@@ -37,8 +37,6 @@ use std::time::Duration;
 /// How often a call that may not send, for example while this node has no lease, checks whether it may again. Meanwhile
 /// its peers retransmit and its timers wait.
 const LOOK: Duration = Duration::from_millis(100);
-/// How long this node keeps relaying a moved call's media while its parties switch over.
-const FOLLOW: Duration = Duration::from_secs(3);
 
 /// The result of delivering a message to a call.
 pub(super) enum Taken {
@@ -191,8 +189,19 @@ pub(super) struct Turn<'a> {
 impl Turn<'_> {
     /// Processes one message for the call, and executes the resulting effects.
     pub(super) fn take(&mut self, now: Now, message: CallMessage) {
-        match self.permission(now) {
+        if self.awaits_owner(now, &message) {
+            return;
+        }
+        let permission = self.permission(now);
+        if permission == SendPermission::Mute {
+            self.note_stall(now);
+        }
+        match permission {
             SendPermission::Gone => return self.abandon(),
+            // A hangup ends the call on whichever node gets it.
+            SendPermission::Mute
+                if self.slot.stage() == Stage::Leaving
+                    && matches!(&message, CallMessage::Sip { bytes, .. } if bytes.starts_with(b"BYE ")) => {}
             SendPermission::Mute if matches!(message, CallMessage::Sip { .. } | CallMessage::Timer) => {
                 return self.arm(Some(now.mono + LOOK));
             }
@@ -212,12 +221,19 @@ impl Turn<'_> {
             CallMessage::Sip { bytes, flow } => {
                 self.asked = true;
                 let after_takeover = (self.call.takeovers() > 0).then(|| bytes.clone());
+                if after_takeover.is_some() {
+                    self.slot.replica(|replica| replica.tentative_since = None);
+                }
                 self.receive(now, bytes, flow);
+                if self.call.is_superseded() && self.permission(now) == SendPermission::Restricted {
+                    return self.give_up(now);
+                }
                 if let Some(bytes) = after_takeover.filter(|_| self.call.is_ended_by_party()) {
                     self.here.takeover.reclaim.note_hangup(self.id, bytes);
                 }
             }
             CallMessage::Timer => self.on_timer(now),
+            CallMessage::Quiet(quiet) => self.watch_audio(now, quiet),
             CallMessage::Input(input) => {
                 if let Input::MediaHeard(side) = *input {
                     self.heard(now, side);
@@ -235,47 +251,11 @@ impl Turn<'_> {
             // The held effects resume below.
             CallMessage::Kept => {}
             CallMessage::Move(Move::GiveUp) if self.is_in_doubt() => return self.give_up(now),
+            CallMessage::Move(Move::Yield) if self.is_tentative() => return self.yield_call(),
             CallMessage::Move(step) => self.move_on(now, step),
             CallMessage::Fail => panic!("a test asked for it"),
         }
         self.settle(now);
-    }
-
-    /// Drops the call without signalling its parties, because another node has or may have it.
-    fn abandon(&mut self) {
-        self.over = true;
-        self.carried(false);
-        // Remove the call first, because the CDR of a call in the directory counts as live.
-        self.here.directory.remove(self.id);
-        self.here.effects.records.abandon(self.id);
-        metrics::counter!("tandem_calls_abandoned_total").increment(1);
-        self.announce_hangup();
-    }
-
-    /// Drops a call that another node took over while this node was fenced (excluded from the cluster). The BYEs and
-    /// other messages that would end the call are stored, to be sent to any party that the other node does not reach.
-    fn give_up(&mut self, now: Now) {
-        let mut unsent = Vec::from_iter(self.memory.stash.take().map(|effect| *effect));
-        unsent.extend(std::iter::from_fn(|| self.call.poll_effect()));
-        for effect in &unsent {
-            if let Effect::Event(event) = effect {
-                self.here.effects.trunks.count(event);
-            }
-        }
-        self.abandon();
-        self.here.contexts.with(|cx| self.call.give_up(cx, now));
-        unsent.extend(std::iter::from_fn(|| self.call.poll_effect()));
-        let teardowns = unsent.into_iter().filter_map(StoredTeardown::of).collect();
-        self.here.takeover.reclaim.keep(self.id, self.call.takeovers(), teardowns);
-    }
-
-    /// Notifies the other nodes if a party has hung up here, because a node that took the call over cannot know that.
-    /// Other endings, such as a media timeout, are not reported: they may only mean that the parties have moved to that
-    /// node.
-    fn announce_hangup(&self) {
-        if self.call.is_ended_by_party() {
-            self.here.takeover.announce_hangup(self.here, self.id, true);
-        }
     }
 
     fn input(&mut self, now: Now, input: Input) {
@@ -350,79 +330,8 @@ impl Turn<'_> {
             self.over |= is_new;
             return;
         }
-        self.input(now, Input::Message { message, flow });
-    }
-
-    /// Runs the takeover of the restored call on this node. `alive` is when its previous node was last known to carry
-    /// it.
-    pub(super) fn take_over(&mut self, now: Now, alive: Instant) {
-        let silent = now.mono.since(alive);
-        self.carried(true);
-        self.here.contexts.with(|cx| self.call.take_over(cx, now, silent));
-        self.settle(now);
-    }
-
-    /// Updates the trunk metrics after the call has moved to this node (`here`) or away from it.
-    fn carried(&mut self, here: bool) {
-        let call = &mut *self.call;
-        // Still count events that already happened, although this node must not execute the other effects.
-        let ended = std::iter::from_fn(|| if here { None } else { call.poll_effect() });
-        ended
-            .filter_map(|effect| if let Effect::Event(event) = effect { Some(event) } else { None })
-            .for_each(|event| self.here.effects.trunks.count(&event));
-        call.carried(here).iter().for_each(|event| self.here.effects.trunks.count(event));
-    }
-
-    /// Handles a step of moving the call to another node.
-    fn move_on(&mut self, now: Now, step: Move) {
-        match step {
-            Move::Pack(reply) => {
-                let free = self.permission(now) == SendPermission::Free
-                    && self.slot.held_until().is_none()
-                    && !self.here.cluster.reach.must_keep(self.call, &self.here.contexts.locals);
-                // Without an uplink, pending transactions cannot finish here, so move the call as after a crash.
-                let is_stranded = || self.here.cluster.has_lost_uplink() && self.call.snapshot(now).is_some();
-                let packed =
-                    (free && self.memory.stash.is_none() && (self.call.is_quiet() || is_stranded())).then(|| {
-                        // The new owner does this too, unless it runs a release before protocol 8.
-                        let mut leaving = self.call.clone();
-                        leaving.leave_node(self.here.cluster.me(), true);
-                        let state = Bytes::from(leaving.checkpoint(now));
-                        self.slot.set_stage(Stage::Leaving);
-                        state
-                    });
-                // If the requester is gone, undo the move.
-                let is_packed = packed.is_some();
-                if reply.send(packed).is_err() && is_packed {
-                    self.slot.set_stage(Stage::Live);
-                }
-            }
-            Move::Stay => self.slot.set_stage(Stage::Live),
-            Move::Resume { incarnation } if self.is_in_doubt() => {
-                self.slot.replica(|replica| replica.resume(incarnation));
-                metrics::counter!("tandem_calls_resumed_total").increment(1);
-                self.checkpoint(now, Point::C4);
-            }
-            // The call's owner was decided meanwhile.
-            Move::Resume { .. } | Move::GiveUp => {}
-            Move::Left => {
-                self.memory.carries_until = now.mono + FOLLOW;
-                self.slot.set_stage(Stage::Left);
-                // A recorder must not get this node's streams besides those of the new owner.
-                if let Some(session) = self.slot.media() {
-                    self.here.effects.media.relay.close_forks(session);
-                    // Nor must a participant hear itself through its former place in a room.
-                    if self.call.is_in_room() {
-                        self.here.effects.media.relay.command_engine(session, relay::EngineCommand::Configure(None));
-                    }
-                }
-                self.here.effects.records.abandon(self.id);
-                let owner = self.here.cluster.replicated().shard(self.id.shard).owner;
-                self.here.effects.traces.went(&mut self.memory.trace, now, owner);
-                self.here.replication.release(self.here, self.id, self.slot);
-                // A party may have ended the call here during the move.
-                self.announce_hangup();
-            }
+        if let Some(message) = self.hold_cancellation(now, message, flow) {
+            self.input(now, Input::Message { message, flow });
         }
     }
 
@@ -438,6 +347,9 @@ impl Turn<'_> {
     }
 
     fn permission(&self, now: Now) -> SendPermission {
+        if self.slot.stage() == Stage::Leaving && self.call.is_ended_by_party() {
+            return SendPermission::Restricted;
+        }
         SendPermission::of(self.here, self.slot, now.mono, self.memory.carries_until)
     }
 
@@ -484,9 +396,7 @@ impl Turn<'_> {
     fn execute(&mut self, now: Now, effect: Effect, permission: SendPermission, asked: bool) {
         match effect {
             Effect::Ended => self.over = true,
-            Effect::Record(Record::Close(row))
-                if permission != SendPermission::Free && self.may_be_written_twice(&row) =>
-            {
+            Effect::Record(Record::Close(row)) if permission != SendPermission::Free => {
                 self.hold_row(*row);
             }
             Effect::Record(Record::Close(row)) => self.close_row(now, row),
@@ -499,6 +409,7 @@ impl Turn<'_> {
             Effect::Bridge(report) if !permission.may_report(report.1.status != 0 && !asked) => {}
             Effect::Bridge(report) => super::bridges::send(self.here, self.id, *report),
             Effect::Visit(report) => super::visits::report(self.here, self.here.cluster.me(), *report),
+            Effect::Event(Event::Moved { .. }) if self.is_tentative() => self.yield_call(),
             Effect::Event(Event::Moved { remote, outcome }) => {
                 self.here.effects.traces.followed(&mut self.memory.trace, now, remote, outcome);
                 self.call.note_moved(now);
@@ -567,7 +478,8 @@ impl Turn<'_> {
     }
 
     fn arm_next(&self, now: Now, waits: bool) {
-        let look = (waits || !self.memory.held_rows.is_empty()).then(|| now.mono + LOOK);
+        let look =
+            (waits || self.memory.cancelled.is_some() || !self.memory.held_rows.is_empty()).then(|| now.mono + LOOK);
         let own = self.call.poll_timeout().into_iter().chain(self.trying_due()).min().filter(|_| !waits);
         self.arm(own.into_iter().chain(look).chain(self.slot.held_until()).min());
     }

@@ -90,7 +90,8 @@ impl Reach {
     /// Whether a drain would silence a call that has audio here, because a party could get its re-INVITE only through
     /// this node's SIP ports.
     pub(crate) fn must_keep(&self, call: &Call, locals: &Locals) -> bool {
-        self.has_only_media.load(Ordering::Relaxed) && call.tied_parties(locals).iter().any(|it| it.flow.edge == 0)
+        self.has_only_media.load(Ordering::Relaxed)
+            && call.remote_parties(locals).iter().any(|it| it.is_tied && it.flow.edge == 0)
     }
 
     /// If `node` has lost its uplink, the time since when it may have missed a BYE.

@@ -6,8 +6,7 @@
 //! - Every node that was sent a checkpoint has confirmed its deletion, or has been fenced first. A node accepts a
 //!   deletion only while the sender's incarnation is live, and hands checkpoints on only after it has ended, so nobody
 //!   has taken the call over or ever can.
-//! - This node's incarnation ends before that. The row is abandoned, and all members are asked about the call
-//!   (`takeover/records.rs`).
+//! - This node's incarnation ends before that. The row then becomes an observation, which the CDR log merges.
 
 use super::wire::NodeIncarnation;
 use crate::calls::Calls;
@@ -136,11 +135,6 @@ impl Releases {
         if is_free {
             finalise(here, call);
         }
-    }
-
-    /// Whether another node may still have a checkpoint of the call from this node's current incarnation.
-    pub(crate) fn is_unconfirmed(&self, here: &Calls, call: CallId) -> bool {
-        self.lock(here).calls.contains_key(&call)
     }
 
     /// Stores the final CDR row of a call that was replicated in this node's `incarnation`, after its standbys were

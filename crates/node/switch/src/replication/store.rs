@@ -260,6 +260,18 @@ impl Entry {
         acknowledged.map_or_else(|| self.bytes.clone(), Bytes::from)
     }
 
+    /// A copy that names the node that may still carry the call, for the next node to wait for.
+    pub(crate) fn waiting_for(&self, former: Option<NodeIncarnation>) -> Self {
+        let (node, incarnation) = former.map_or((0, 0), |it| (it.node, it.incarnation));
+        let named = Checkpoint::with_former_node(&self.bytes, node, incarnation);
+        Self { bytes: named.map_or_else(|_| self.bytes.clone(), Bytes::from), ..self.clone() }
+    }
+
+    /// The node from [`Self::waiting_for`].
+    pub(crate) fn former(&self) -> Option<NodeIncarnation> {
+        Checkpoint::former_node(&self.bytes).map(|(node, incarnation)| NodeIncarnation { node, incarnation })
+    }
+
     /// Size of the stored checkpoint, in bytes.
     pub(crate) fn size(&self) -> usize {
         self.bytes.len()

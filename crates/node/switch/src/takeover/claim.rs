@@ -45,8 +45,8 @@ const PACE: Duration = Duration::from_millis(10);
 /// the parties' responses decide.
 const STALE: Duration = Duration::from_secs(15);
 /// A failed node's unanswered call is not routed again if it has had no update for this long, because it may have been
-/// answered or cancelled meanwhile. [`super::overdue`] ends it.
-const STALE_SETUP: Duration = Duration::from_secs(6);
+/// answered or cancelled meanwhile.
+pub(super) const STALE_SETUP: Duration = Duration::from_secs(6);
 
 /// The result of trying to take over a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,13 +68,18 @@ pub(super) struct Restored {
     pub(super) slot: Arc<CallSlot>,
     /// A message that the call gets right after its takeover.
     pub(super) first: Option<CallMessage>,
+    /// When this node got the checkpoint.
+    pub(super) since: Instant,
 }
 
 impl Restored {
     pub(super) fn new(here: &Calls, call: Box<Call>) -> Self {
-        let key = call.invite().and_then(Peek::of).map(|peek| here.directory.key(&peek.whole()));
-        Self { call, slot: Arc::new(CallSlot::new(key)), first: None }
+        Self { slot: Arc::new(slot_for(here, &call)), call, first: None, since: supervise::now().mono }
     }
+}
+
+pub(super) fn slot_for(here: &Calls, call: &Call) -> CallSlot {
+    CallSlot::new(call.invite().and_then(Peek::of).map(|peek| here.directory.key(&peek.whole())))
 }
 
 /// Counts the channels of a restored call, even above their limits, unless it holds them already.
@@ -278,6 +283,9 @@ impl Claims {
     /// Takes over a call, unless this node already has it.
     fn take(&self, here: &Arc<Calls>, incarnation: NodeIncarnation, id: CallId, entry: &Entry) -> ClaimOutcome {
         let now = supervise::now();
+        let silent = here.takeover.last_heard(incarnation.node).since(entry.alive);
+        // The failed node may itself only have waited for another.
+        let incarnation = entry.former().unwrap_or(incarnation);
         if let Some(place) = here.directory.find(id) {
             // This node's own checkpoint has come back. The call that is still here is newer, and resumes once no
             // replica remains.
@@ -305,9 +313,12 @@ impl Claims {
                 return ClaimOutcome::Never;
             }
         };
-        let (silent, age) =
-            (here.takeover.last_heard(incarnation.node).since(entry.alive), now.mono.since(entry.alive));
-        let is_stale = silent > STALE || !call.is_answered() && age > STALE_SETUP;
+        let (age, is_ringing) = (now.mono.since(entry.alive), !call.is_answered());
+        // This node has answered the call before its restart, with a callee that the checkpoint lacks.
+        if is_ringing && !call.caller_has_dialog() && records.waiting_duration_ms(id) > Some(0) {
+            return ClaimOutcome::Never;
+        }
+        let is_stale = silent > STALE || is_ringing && age > STALE_SETUP;
         if !is_stale && !ports::admit(here, incarnation, &call, age) {
             return ClaimOutcome::NotYet;
         }
@@ -315,25 +326,15 @@ impl Claims {
         if is_stale {
             tracing::debug!(call = %id, ?silent, "takeover: skipping a call of a failed node; its checkpoint is so old that the call has probably ended");
             metrics::counter!("tandem_takeover_calls_total", "result" => "stale").increment(1);
-            if !call.is_answered() {
-                here.takeover.overdue.insert(id, incarnation, entry);
+            if is_ringing && silent <= STALE && !here.takeover.postponed.insert(here, incarnation, &call, entry) {
+                super::postponed::end_unseen(here, entry);
             }
             return ClaimOutcome::Never;
         }
-        let is_ringing = !call.is_answered();
         if !here.takeover.postponed.insert(here, incarnation, &call, entry) {
             self.enqueue(here, incarnation, Restored::new(here, call), entry, is_ringing);
         }
         ClaimOutcome::Now
-    }
-
-    /// Takes over an unanswered call only to reject it and write its CDR.
-    pub(super) fn end_overdue(&self, here: &Arc<Calls>, incarnation: NodeIncarnation, entry: &Entry) {
-        let now = supervise::now();
-        // The checkpoint was readable when it became overdue.
-        let Ok(mut call) = here.contexts.restore(&entry.state(), now.mono.since(entry.written), now) else { return };
-        call.mark_overdue();
-        self.enqueue(here, incarnation, Restored::new(here, Box::new(call)), entry, false);
     }
 
     /// Counts a restored call's channels, replicates it, and queues it for the pacer.
@@ -341,7 +342,7 @@ impl Claims {
         &self,
         here: &Arc<Calls>,
         incarnation: NodeIncarnation,
-        Restored { mut call, slot, first }: Restored,
+        Restored { mut call, slot, first, since }: Restored,
         entry: &Entry,
         is_ringing: bool,
     ) {
@@ -359,9 +360,9 @@ impl Claims {
         let alive = reach.lost_since(incarnation.node).map_or(entry.alive, |since| since.min(entry.alive));
         call.adopt_audio(now, (has_failed || reach.is_unreachable(incarnation.node)).then_some(alive));
         // Only this node has the call now, so replicate it to the standby before contacting its peers.
-        here.replication.renew(here, id, &slot, entry, alive);
+        here.replication.renew(here, id, &slot, &entry.waiting_for(None), alive);
         slot.replica(|replica| replica.came(alive));
-        let not_before = now.mono + Duration::from_millis(id.call % JITTER_MS);
+        let not_before = since + Duration::from_millis(id.call % JITTER_MS);
         let requests = Requests { call: id.call, peers: call.peers(), is_ringing: !call.is_answered(), not_before };
         let is_silent = is_ringing || call.is_relayed() && (has_failed || reach.is_unreachable(incarnation.node));
         let priority = match (call.is_emergency(), is_silent) {

@@ -1,51 +1,100 @@
-//! Ends the calls that a standalone node had when it crashed. The CDR log closes their rows by itself.
+//! Ends the calls that this node had when it crashed, unless another node continues them. The CDR log closes their
+//! rows by itself.
 
+use super::reclaim::{self, StoredTeardown, TakeoverStatus};
 use crate::calls::Calls;
 use crate::calls::slot::CallSlot;
-use ::call::Call;
+use crate::effects::check_stored;
+use ::call::{Call, CallId};
 use sip::peek::Peek;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// How many calls are ended at a time.
-const AT_ONCE: usize = 20;
-/// The pause after them, which limits the rate to 2,000 calls per second.
-const PAUSE: Duration = Duration::from_millis(10);
+const CALLS_PER_BATCH: usize = 20;
+/// The pause before them, which limits the rate to 2,000 calls per second.
+const BATCH_PAUSE: Duration = Duration::from_millis(10);
+/// The interval for asking the other nodes about the calls.
+const LOCATE_INTERVAL: Duration = Duration::from_millis(500);
+
+struct CrashedCall {
+    id: CallId,
+    takeovers: u32,
+    teardown: Vec<u8>,
+}
 
 /// Starts ending those calls. Call it just before the SIP sockets are read.
 pub(crate) fn end_calls(here: &Arc<Calls>) {
-    let mut teardowns = here.effects.records.take_teardowns().unwrap_or_else(|error| {
-        tracing::error!(%error, "call: failed to load the calls of the previous process; their parties get no BYE");
-        Vec::new()
-    });
-    // A node that has joined since may have taken the calls over.
-    if teardowns.is_empty() || here.cluster.parts() > 1 {
-        return;
-    }
-    tracing::warn!(calls = teardowns.len(), "call: ending the calls that were active when the process died");
-    // Their INVITEs may still be retransmitted before it is their turn.
-    teardowns.retain(|teardown| match restore(here, teardown) {
-        Ok((_, invite)) => {
-            invite.iter().for_each(|invite| here.takeover.invites.insert(invite));
-            true
-        }
-        Err(error) => {
-            tracing::error!(%error, "call: a call of the previous process is unreadable; its parties get no BYE");
-            false
-        }
-    });
-    let here = Arc::clone(here);
-    supervise::spawn(async move {
-        for teardowns in teardowns.chunks(AT_ONCE) {
-            tokio::time::sleep(PAUSE).await;
-            for (call, invite) in teardowns.iter().flat_map(|teardown| restore(&here, teardown)) {
-                let key = invite.as_deref().and_then(Peek::of).map(|peek| here.directory.key(&peek.whole()));
-                if here.adopt(call.id(), Arc::new(CallSlot::new(key)), Box::new(call), supervise::now().mono).is_err() {
-                    metrics::counter!("tandem_takeover_calls_total", "result" => "refused").increment(1);
-                }
+    let (records, mut calls) = (&here.effects.records, Vec::new());
+    for teardown in records.take_teardowns() {
+        match restore(here, &teardown) {
+            Ok((call, invite)) => {
+                // Its INVITE may still be retransmitted before it is its turn.
+                invite.iter().for_each(|invite| here.takeover.invites.insert(invite));
+                calls.push(CrashedCall {
+                    id: call.id(),
+                    takeovers: records.waiting_takeovers(call.id()).unwrap_or(0),
+                    teardown,
+                });
+            }
+            Err(error) => {
+                tracing::error!(%error, "call: a call of the previous process is unreadable; its parties get no BYE")
             }
         }
+    }
+    if calls.is_empty() {
+        return;
+    }
+    tracing::warn!(
+        calls = calls.len(),
+        "call: ending the calls that were active when the process died, unless they were taken over"
+    );
+    let here = Arc::clone(here);
+    supervise::spawn(async move {
+        while !calls.is_empty() {
+            // After a panic, the remaining teardowns stay on disk for the next start.
+            calls = supervise::catch_panic("takeover", end_decided(&here, calls)).await.unwrap_or_default();
+            tokio::time::sleep(LOCATE_INTERVAL).await;
+        }
     });
+}
+
+/// Returns the calls whose fate is not known yet.
+async fn end_decided(here: &Arc<Calls>, calls: Vec<CrashedCall>) -> Vec<CrashedCall> {
+    let (mut statuses, mut undecided) = (Vec::new(), Vec::new());
+    if here.cluster.parts() == 1 {
+        statuses.resize(calls.len(), TakeoverStatus::Unclaimed);
+    } else if here.cluster.holds_lease(supervise::now().mono) {
+        for page in calls.chunks(reclaim::PAGE) {
+            statuses.extend(reclaim::locate(here, &Vec::from_iter(page.iter().map(|it| (it.id, it.takeovers)))).await);
+        }
+    } else {
+        return calls;
+    }
+    for (index, (crashed, status)) in calls.into_iter().zip(statuses).enumerate() {
+        if matches!(status, TakeoverStatus::Undecided | TakeoverStatus::Unsettled) {
+            undecided.push(crashed);
+            continue;
+        }
+        if index % CALLS_PER_BATCH == 0 {
+            tokio::time::sleep(BATCH_PAUSE).await;
+        }
+        let Ok((mut call, invite)) = restore(here, &crashed.teardown) else { continue };
+        if matches!(status, TakeoverStatus::Unclaimed | TakeoverStatus::Over)
+            && here.directory.find(crashed.id).is_none()
+        {
+            let key = invite.as_deref().and_then(Peek::of).map(|peek| here.directory.key(&peek.whole()));
+            if here.adopt(crashed.id, Arc::new(CallSlot::new(key)), Box::new(call), supervise::now().mono).is_err() {
+                metrics::counter!("tandem_takeover_calls_total", "result" => "refused").increment(1);
+            }
+        } else {
+            // Only the legs that the other node has not connected are ended.
+            let teardowns = std::iter::from_fn(|| call.poll_effect()).filter_map(StoredTeardown::of).collect();
+            here.takeover.reclaim.keep(crashed.id, crashed.takeovers, teardowns);
+        }
+        check_stored(here.effects.records.delete_teardown(crashed.id));
+    }
+    undecided
 }
 
 fn restore(here: &Calls, teardown: &[u8]) -> Result<(Call, Option<bytes::Bytes>), ::call::Error> {

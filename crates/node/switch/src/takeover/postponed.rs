@@ -1,4 +1,4 @@
-//! Postpones the takeover of a call until this node reaches its parties behind NAT.
+//! Postpones the takeover of a call until this node reaches all its parties, or its node is known to be down.
 //!
 //! A fenced node may only be partitioned, and still relay the call. Moving one leg would then silence it. A postponed
 //! call is only a checkpoint that holds channels and ports: it sends nothing in its dialogs and has no CDR row here. So if
@@ -10,25 +10,29 @@
 //! No timeout can tell a partition from a dead site, so none shortens the call. Past its duration limit it is over
 //! in either case, and its parties get a BYE. Its CDR still waits, because only its node knows how long it lasted.
 
-use super::TIMEOUT;
+mod former_node;
+
 use super::census::{self, SAMPLE};
+use super::claim::STALE_SETUP;
 use super::claim::{Restored, count_channels};
-use super::conversations::{Conversations, ENOUGH, Verdict};
+use super::conversations::ENOUGH;
 use super::probes::{self, Found};
 use super::reclaim::{self, StoredTeardown};
 use super::records::others;
 use crate::calls::Calls;
 use crate::calls::message::CallMessage;
 use crate::calls::slot::CallSlot;
-use crate::cluster::Wire as _;
+use crate::effects::check_stored;
 use crate::replication::store::Entry;
-use crate::replication::wire::{Census, Known, LinkedCall, Message, NodeIncarnation, POSTPONES};
+use crate::replication::wire::{Census, LinkedCall, NodeIncarnation, POSTPONES};
 use ::call::record::ENDED_ELSEWHERE;
-use ::call::{Call, CallId, Input, TiedParty};
+use ::call::record::Record;
+use ::call::{Call, CallId, Input, RemoteParty};
+use ::call::{Effect, Summary};
 use bytes::Bytes;
-use mesh::Kind;
 use parking_lot::Mutex;
 use placement::Liveness;
+use placement::NodeId;
 use primitives::clock::{Instant, Now};
 use sip::Flow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,18 +49,12 @@ const GRACE: Duration = Duration::from_secs(5);
 const RENEWAL: Duration = Duration::from_secs(10);
 /// How often the fenced node's membership is checked.
 const LOOK: Duration = Duration::from_millis(100);
-/// How often its SIP address is probed.
-const PROBE: Duration = Duration::from_secs(1);
 /// The interval between the first probes for two parties or calls.
 const STAGGER: Duration = Duration::from_micros(250);
-/// How often the other nodes are asked about linked calls. It adds to the silence of those that could move at once.
-const LINK_POLL: Duration = Duration::from_millis(50);
-/// How long a call waits for a linked one that no node reports.
-const LINK_TIMEOUT: Duration = Duration::from_secs(3);
-/// For this long, a linked call moves without asking its parties first, like one that was never postponed.
-const FRESH: Duration = Duration::from_secs(1);
-/// The most calls listed in one query.
-const PAGE: usize = 1_024;
+/// Up to this time after a failure, the parties are not asked first. A dead site's calls are taken over sooner.
+const PROMPT_TAKEOVER: Duration = Duration::from_secs(3);
+/// How long an unanswered call waits for a party behind NAT.
+const TIED_SETUP_TIMEOUT: Duration = Duration::from_secs(32);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
@@ -68,6 +66,8 @@ enum Stage {
     Due,
     /// All have left. Only the former node knows when, so the CDR waits for it.
     Ended,
+    /// The call was unanswered, and its former node has gone on with it or may have.
+    Outdated,
 }
 
 struct Waiting {
@@ -89,11 +89,36 @@ struct Waiting {
     found: Vec<(Flow, Flow)>,
     /// A party is a SIP peer, rather than a service such as voicemail.
     has_peer: bool,
-    /// When its parties get a BYE; `None` if they need none any more.
+    is_ringing: bool,
+    /// The caller had no dialog, so a callee that has answered since cannot be found.
+    lacks_dialog: bool,
+    /// A party may be reachable only through the former node.
+    has_tied_party: bool,
+    /// When its parties get a BYE; `None` if they need none.
     limit: Option<Instant>,
 }
 
 impl Waiting {
+    /// Goes on with a call whose parties have all been found.
+    fn ask_if_complete(&mut self, here: &Arc<Calls>, id: CallId, delay: Duration) {
+        if self.missing == 0 && self.links.is_empty() && self.stage == Stage::Searching {
+            self.stage = Stage::Asking;
+            supervise::spawn(take_over_unless_ended(Arc::clone(here), id, delay));
+        }
+    }
+
+    /// Leaves the call to its former node, and frees what a takeover would have needed.
+    fn stand_down(&mut self, here: &Calls, id: CallId, stage: Stage) {
+        (self.stage, self.limit) = (stage, None);
+        here.effects.media.end_reservation(id);
+        self.slot.take_channels().iter().for_each(|trunk| here.effects.trunks.release(trunk));
+    }
+
+    /// The age up to which an unanswered call is routed again. A phone needs longer to fail over to another site.
+    const fn setup_timeout(&self) -> Duration {
+        if self.has_tied_party { TIED_SETUP_TIMEOUT } else { STALE_SETUP }
+    }
+
     fn linked(&self, call: CallId) -> Option<LinkedCall> {
         let reachable = if self.stage == Stage::Ended { 0 } else { self.parties.saturating_sub(self.missing) };
         (!self.links.is_empty()).then(|| LinkedCall {
@@ -127,6 +152,26 @@ impl Postponed {
         self.0.lock().calls.len()
     }
 
+    pub(super) fn waits_for(&self, node: NodeId) -> bool {
+        self.0.lock().searches.keys().any(|former| former.node == node)
+    }
+
+    /// The calls that may still be up.
+    pub(crate) fn undecided(&self) -> Vec<CallId> {
+        self.0.lock().calls.iter().filter(|(_, call)| call.stage != Stage::Ended).map(|(id, _)| *id).collect()
+    }
+
+    /// The last known state of a call.
+    pub(crate) fn summary(&self, here: &Calls, id: CallId) -> Option<Summary> {
+        let (entry, now) = (self.0.lock().calls.get(&id)?.entry.clone(), supervise::now());
+        Some(Summary { state: "undecided", ..restore(here, &entry, now).summary(now) })
+    }
+
+    /// Ends a call for the parties that this node reaches. Returns whether it was postponed.
+    pub(crate) fn hang_up(&self, here: &Arc<Calls>, id: CallId) -> bool {
+        self.0.lock().end(here, id)
+    }
+
     /// The number of a trunk's channels that postponed calls hold.
     pub(super) fn holds(&self, trunk: &str) -> usize {
         self.0.lock().calls.values().map(|call| call.slot.holds(trunk)).sum()
@@ -150,25 +195,35 @@ impl Postponed {
 
     /// Postpones a call of the node `former` if this node may be unable to reach a party. Returns whether it did.
     pub(super) fn insert(&self, here: &Arc<Calls>, former: NodeIncarnation, call: &Call, entry: &Entry) -> bool {
-        let (id, now, may_wait) = (call.id(), supervise::now().mono, may_postpone(here, former, call));
-        let (tied, links, parties) = (missing_parties(here, former, call), call.links(), call.party_count());
+        let (id, now, is_ringing) = (call.id(), supervise::now().mono, !call.is_answered());
+        let (is_down, is_stale) = (is_down(here, former), is_ringing && now.since(entry.alive) > STALE_SETUP);
+        let (mut awaited, links, parties) = (missing_parties(here, former, call), call.links(), call.party_count());
+        // Those behind NAT are awaited even then, because the node's kernel may still forward their audio.
+        awaited.retain(|party| !is_down || party.is_tied && !is_ringing);
+        let is_due = if is_ringing { is_down } else { awaited.is_empty() && (links.is_empty() || parties >= ENOUGH) };
+        let may_wait = may_postpone(here, former);
         let mut state = self.0.lock();
         if state.calls.contains_key(&id) {
             return true;
         }
-        if !may_wait || tied.is_empty() && (links.is_empty() || parties >= ENOUGH) {
+        if !may_wait || is_due {
             return false;
         }
         if state.calls.len() >= MAX_CALLS {
             metrics::counter!("tandem_queue_full_total", "queue" => "checkpoints_kept").increment(1);
             return false;
         }
-        let (slot, missing) = (Arc::new(CallSlot::new(None)), tied.len() as u32);
-        count_channels(here, &slot, call);
-        here.effects.media.extend_reservation(id, ABSENCE);
-        here.replication.renew(here, id, &slot, entry, entry.alive);
-        let (entry, limit) = (entry.clone(), call.duration_limit().map(|limit| limit + GRACE));
-        let (stage, found) = (Stage::Searching, Vec::new());
+        let (slot, missing) = (Arc::new(super::claim::slot_for(here, call)), awaited.len() as u32);
+        if is_stale {
+            awaited.clear();
+        } else {
+            count_channels(here, &slot, call);
+            here.effects.media.extend_reservation(id, ABSENCE);
+        }
+        let (entry, limit) = (entry.waiting_for(Some(former)), call.duration_limit().map(|limit| limit + GRACE));
+        here.replication.renew(here, id, &slot, &entry, entry.alive);
+        let (stage, found) = (if is_stale { Stage::Outdated } else { Stage::Searching }, Vec::new());
+        let has_tied_party = awaited.iter().any(|party| party.is_tied);
         let has_peer = !call.party_flows(&here.contexts.locals).is_empty();
         let [since, renewed, links_seen] = [now; 3];
         let waiting = Waiting {
@@ -184,14 +239,17 @@ impl Postponed {
             missing,
             found,
             has_peer,
+            is_ringing,
+            lacks_dialog: !call.caller_has_dialog(),
+            has_tied_party,
             limit,
         };
-        state.calls.insert(id, waiting);
+        state.calls.entry(id).or_insert(waiting).ask_if_complete(here, id, Duration::ZERO);
         let search = state.searches.entry(former).or_insert_with(|| {
-            supervise::spawn(watch(Arc::clone(here), former));
+            supervise::spawn(former_node::watch(Arc::clone(here), former));
             BTreeMap::new()
         });
-        for party in tied {
+        for party in awaited {
             let delay = STAGGER * u32::try_from(search.len()).unwrap_or(u32::MAX);
             let calls = search.entry(census::hash(party.flow)).or_default();
             if calls.is_empty() {
@@ -207,7 +265,9 @@ impl Postponed {
         let mut state = self.0.lock();
         let request = || CallMessage::Sip { bytes: Bytes::copy_from_slice(bytes), flow };
         // Later, only the fenced node knows whether the time since was silent or must be billed.
-        let may_move = |call: &Waiting| call.stage != Stage::Ended && supervise::now().mono.since(call.since) < ABSENCE;
+        let may_move = |call: &Waiting| {
+            !call.is_ringing && call.stage != Stage::Ended && supervise::now().mono.since(call.since) < ABSENCE
+        };
         state.calls.get(&id).is_some_and(may_move) && state.take_over(here, id, Some(request()), 0)
     }
 
@@ -236,21 +296,11 @@ impl Postponed {
         }
     }
 
-    /// Sends BYE to the parties of the calls that have passed their duration limit, so that no carrier goes on charging.
+    /// Ends the calls that have passed their duration limit, so that no carrier goes on charging.
     fn hang_up_expired(&self, here: &Arc<Calls>, former: NodeIncarnation) {
-        let now = supervise::now();
-        let expire = |call: &mut Waiting| {
-            call.limit.take_if(|limit| call.former == former && *limit <= now.mono).map(|_| call.entry.clone())
-        };
-        let expired: Vec<Entry> = self.0.lock().calls.values_mut().filter_map(expire).collect();
-        for entry in expired {
-            let mut call = restore(here, &entry, now);
-            // This copy only writes the messages. Its other effects are dropped with it.
-            here.contexts.with(|cx| {
-                call.take_over(cx, now, now.mono.since(entry.alive));
-                call.give_up(cx, now);
-            });
-            reclaim::send(here, std::iter::from_fn(|| call.poll_effect()).filter_map(StoredTeardown::of).collect());
+        let now = supervise::now().mono;
+        for id in self.select(former, |call| call.limit.is_some_and(|limit| limit <= now)) {
+            self.hang_up(here, id);
         }
     }
 
@@ -259,6 +309,12 @@ impl Postponed {
         let (mut state, now, mut has_calls) = (self.0.lock(), supervise::now().mono, false);
         for (id, call) in state.calls.iter_mut().filter(|(_, call)| call.former == former) {
             has_calls = true;
+            if call.is_ringing
+                && matches!(call.stage, Stage::Searching | Stage::Due)
+                && now.since(call.entry.alive) > call.setup_timeout()
+            {
+                call.stand_down(here, *id, Stage::Outdated);
+            }
             if now.since(call.since) >= ABSENCE {
                 call.slot.take_channels().iter().for_each(|trunk| here.effects.trunks.release(trunk));
             } else if now.since(call.renewed) >= RENEWAL && here.cluster.holds_lease(now) {
@@ -281,6 +337,13 @@ impl State {
         here.effects.media.end_reservation(id);
     }
 
+    fn end(&mut self, here: &Arc<Calls>, id: CallId) -> bool {
+        let Some(call) = self.calls.get(&id) else { return false };
+        end_unseen(here, &call.entry);
+        self.remove(here, id);
+        true
+    }
+
     /// Queues a call for takeover, with the `request` that has caused that, and returns whether it did. The former node
     /// is known to have carried it for `duration_ms`.
     fn take_over(&mut self, here: &Arc<Calls>, id: CallId, request: Option<CallMessage>, duration_ms: u64) -> bool {
@@ -289,16 +352,33 @@ impl State {
         if !here.cluster.holds_lease(now.mono) || self.calls.get(&id).is_some_and(is_stale) {
             return false;
         }
-        let Some(Waiting { former, mut entry, slot, since, .. }) = self.calls.remove(&id) else { return false };
-        let mut call = restore(here, &entry, now);
-        call.mark_postponed(since);
+        if self.calls.get(&id).is_some_and(|call| {
+            call.is_ringing
+                && (call.stage == Stage::Outdated || now.mono.since(call.entry.alive) > call.setup_timeout())
+        }) {
+            // Only the former node can tell whether it has connected the call.
+            return self.calls[&id].stage != Stage::Due && self.end(here, id);
+        }
+        let Some(Waiting { stage, former, mut entry, slot, since, is_ringing, has_tied_party, links, .. }) =
+            self.calls.remove(&id)
+        else {
+            return false;
+        };
+        let (mut call, may_be_served) = (restore(here, &entry, now), stage == Stage::Due && !is_down(here, former));
+        if has_tied_party || !links.is_empty() || is_ringing && may_be_served {
+            call.mark_postponed(since);
+        }
+        if may_be_served && !is_ringing && links.is_empty() {
+            slot.replica(|replica| replica.tentative_since = Some(now.mono));
+        }
         if let Some(answered) = call.answered_at() {
             entry.alive = entry.alive.max(now.mono.min(answered + Duration::from_millis(duration_ms)));
         }
         // A call that continued after so long a silence would be billed for it.
         let hang_up = || CallMessage::Input(Box::new(Input::Hangup { reason: ENDED_ELSEWHERE }));
-        let first = request.or_else(|| (now.mono.since(entry.alive.max(since)) > ABSENCE).then(hang_up));
-        here.takeover.claims.enqueue(here, former, Restored { call, slot, first }, &entry, false);
+        let first =
+            request.or_else(|| (stage != Stage::Due && now.mono.since(entry.alive.max(since)) > ABSENCE).then(hang_up));
+        here.takeover.claims.enqueue(here, former, Restored { call, slot, first, since }, &entry, is_ringing);
         true
     }
 }
@@ -308,26 +388,60 @@ fn restore(here: &Calls, entry: &Entry, now: Now) -> Box<Call> {
     Box::new(restored.expect("the checkpoint was readable when the call was postponed"))
 }
 
-fn may_postpone(here: &Calls, former: NodeIncarnation, call: &Call) -> bool {
+/// Sends what ends a call to its parties, without taking it over. Its rows become observations, because its former node
+/// knows better how long it lasted.
+pub(super) fn end_unseen(here: &Arc<Calls>, entry: &Entry) {
+    let (now, mut teardowns) = (supervise::now(), Vec::new());
+    let mut call = restore(here, entry, now);
+    call.mark_overdue();
+    here.contexts.with(|cx| {
+        call.take_over(cx, now, now.mono.since(entry.alive));
+        call.give_up(cx, now);
+    });
+    while let Some(effect) = call.poll_effect() {
+        if let Effect::Record(Record::End(row) | Record::Close(row)) = &effect {
+            check_stored(here.effects.records.hold(row));
+        }
+        teardowns.extend(StoredTeardown::of(effect));
+    }
+    here.effects.records.abandon(call.id());
+    reclaim::send(here, teardowns);
+}
+
+/// Whether a node's SIP port is closed, or an operator has removed it.
+fn is_down(here: &Calls, former: NodeIncarnation) -> bool {
+    here.takeover.health.is_running(former.node) == Some(false)
+        || here.cluster.replicated().member(former.node).is_none()
+}
+
+fn is_fenced(here: &Calls, former: NodeIncarnation) -> bool {
+    here.cluster.replicated().member(former.node).is_some_and(|it| it.liveness == Liveness::Fenced)
+}
+
+fn may_postpone(here: &Calls, former: NodeIncarnation) -> bool {
     let (cluster, replicated) = (&here.cluster, here.cluster.replicated());
-    let may_relay = call.is_answered() && former.node != cluster.me() && !cluster.reach.is_unreachable(former.node);
+    let may_relay = former.node != cluster.me() && !cluster.reach.is_unreachable(former.node);
     // An older node would not see that the call is postponed here, and pass on another replica of it.
     may_relay && former.is_over(&replicated) && others(here, &replicated).all(|it| it.protocol >= POSTPONES)
 }
 
 /// The parties of a call that this node cannot reach yet.
-fn missing_parties(here: &Calls, former: NodeIncarnation, call: &Call) -> Vec<TiedParty> {
-    let (cluster, mut parties) = (&here.cluster, call.tied_parties(&here.contexts.locals));
+fn missing_parties(here: &Calls, former: NodeIncarnation, call: &Call) -> Vec<RemoteParty> {
+    let (cluster, mut parties) = (&here.cluster, call.remote_parties(&here.contexts.locals));
     parties.retain(|party| [0, former.node].contains(&party.flow.edge) || cluster.usable_flow(party.flow).is_none());
     parties
 }
 
 /// Searches for a party after `delay`, and checks the calls that wait only for it.
-async fn find(here: Arc<Calls>, former: NodeIncarnation, party: TiedParty, delay: Duration) {
+async fn find(here: Arc<Calls>, former: NodeIncarnation, party: RemoteParty, delay: Duration) {
     let (postponed, began) = (&here.takeover.postponed, supervise::now().mono);
     let waited = || supervise::now().mono.since(began);
     let is_wanted = || waited() < ABSENCE && postponed.0.lock().searches.contains_key(&former);
     tokio::time::sleep(delay).await;
+    // A node that has returned is asked instead.
+    while is_wanted() && !is_fenced(&here, former) {
+        tokio::time::sleep(LOOK).await;
+    }
     let found = if is_wanted() { probes::search(&here, former.node, &party, is_wanted).await } else { None };
     let mut state = postponed.0.lock();
     let (Some((found, flow)), Some(search)) = (found, state.searches.get_mut(&former)) else { return };
@@ -340,143 +454,44 @@ async fn find(here: Arc<Calls>, former: NodeIncarnation, party: TiedParty, delay
         let Some(call) = state.calls.get_mut(&id) else { continue };
         call.missing = call.missing.saturating_sub(1);
         call.found.push((party.flow, flow));
-        if call.missing == 0 && call.links.is_empty() && call.stage == Stage::Searching {
-            call.stage = Stage::Asking;
-            supervise::spawn(take_over_unless_ended(Arc::clone(&here), id, STAGGER * index));
-        }
+        call.ask_if_complete(&here, id, STAGGER * index);
     }
 }
 
-/// Asks a call's parties after `delay`. Taking over an ended call would bill it only until its node was last heard.
+/// Asks a call's parties after `delay`, unless nothing can have happened yet. Taking over an ended call would bill it
+/// only until its node was last heard.
 async fn take_over_unless_ended(here: Arc<Calls>, id: CallId, delay: Duration) {
-    tokio::time::sleep(delay).await;
-    let postponed = &here.takeover.postponed;
-    let waiting = postponed.0.lock().calls.get(&id).map(|call| (call.entry.clone(), call.found.clone()));
-    let Some((entry, found)) = waiting else { return };
+    let (postponed, now) = (&here.takeover.postponed, supervise::now());
+    let needs_asking =
+        |call: &&Waiting| call.is_ringing || call.has_tied_party || now.mono.since(call.entry.alive) >= PROMPT_TAKEOVER;
+    let waiting = postponed
+        .0
+        .lock()
+        .calls
+        .get(&id)
+        .filter(needs_asking)
+        .map(|call| (call.former, call.entry.clone(), call.found.clone()));
     let ask = async {
-        let now = supervise::now();
+        let (former, entry, found) = waiting?;
         let mut call = restore(&here, &entry, now);
-        here.cluster.holds_lease(now.mono) && probes::has_ended(&here, &mut call, &found).await
+        if !call.is_answered() {
+            let is_running = here.takeover.health.is_running(former.node) == Some(true);
+            return (is_running || probes::has_progressed(&here, &call, &found).await).then_some(Stage::Outdated);
+        }
+        tokio::time::sleep(delay).await;
+        (here.cluster.holds_lease(supervise::now().mono) && probes::has_ended(&here, &mut call, &found).await)
+            .then_some(Stage::Ended)
     };
-    let has_ended = supervise::catch_panic("takeover", ask).await == Some(true);
+    let outcome = supervise::catch_panic("takeover", ask).await.flatten();
     let mut state = postponed.0.lock();
     let Some(call) = state.calls.get_mut(&id) else { return };
-    if has_ended {
-        (call.stage, call.limit) = (Stage::Ended, None);
-        here.effects.media.end_reservation(id);
-        call.slot.take_channels().iter().for_each(|trunk| here.effects.trunks.release(trunk));
-        tracing::info!(call = %id, "takeover: a call has ended on a fenced node; its CDR waits for that node");
+    if let Some(stage) = outcome {
+        call.stand_down(&here, id, stage);
+        if stage == Stage::Ended {
+            tracing::info!(call = %id, "takeover: a call has ended on a fenced node; its CDR waits for that node");
+        }
     } else {
         call.stage = Stage::Due;
         state.take_over(&here, id, None, 0);
-    }
-}
-
-/// What the probes have shown of a fenced node.
-#[derive(Default)]
-struct Evidence {
-    probed: Option<Instant>,
-    down_since: Option<Instant>,
-}
-
-/// Follows a fenced node for as long as any of its calls is postponed.
-async fn watch(here: Arc<Calls>, former: NodeIncarnation) {
-    let mut evidence = Evidence::default();
-    let watch_node = async {
-        while here.takeover.postponed.maintain(&here, former) {
-            supervise::catch_panic("takeover", look(&here, former, &mut evidence)).await;
-            tokio::time::sleep(LOOK).await;
-        }
-    };
-    tokio::select! {
-        biased;
-        () = watch_node => {}
-        () = watch_links(&here, former) => {}
-    }
-    tokio::time::sleep(ABSENCE).await;
-    here.takeover.postponed.0.lock().failed_over.remove(&former);
-}
-
-async fn look(here: &Arc<Calls>, former: NodeIncarnation, evidence: &mut Evidence) {
-    let (postponed, replicated, now) = (&here.takeover.postponed, here.cluster.replicated(), supervise::now().mono);
-    let Some(member) = replicated.member(former.node) else { return postponed.take_over_all(here, former, |_| true) };
-    if member.liveness != Liveness::Fenced {
-        return ask_returned(here, former).await;
-    }
-    postponed.hang_up_expired(here, former);
-    // After a long partition, only the fenced node knows how long its calls have lasted.
-    let is_recent = |call: &Waiting| now.since(call.since) < ABSENCE;
-    let is_down = evidence.down_since.is_some_and(|since| now.since(since) >= GRACE);
-    let is_due = |call: &Waiting| call.stage == Stage::Due || (is_down && call.stage == Stage::Searching);
-    postponed.take_over_all(here, former, |call| is_recent(call) && is_due(call));
-    if evidence.probed.is_none_or(|at| now.since(at) >= PROBE) && !postponed.select(former, is_recent).is_empty() {
-        let seems_down = match here.effects.probes.is_running(member).await {
-            Some(is_running) => !is_running,
-            None => census::is_deserted(here, former).await,
-        };
-        let down_since = evidence.down_since.or(Some(now)).filter(|_| seems_down);
-        *evidence = Evidence { probed: Some(now), down_since };
-    }
-}
-
-/// Never returns. It is separate from [`look`], which waits for probes.
-async fn watch_links(here: &Arc<Calls>, former: NodeIncarnation) {
-    let mut conversations = Conversations::default();
-    loop {
-        supervise::catch_panic("takeover", follow_links(here, former, &mut conversations)).await;
-        tokio::time::sleep(LINK_POLL).await;
-    }
-}
-
-/// Moves the linked calls whose conversations no longer wait.
-async fn follow_links(here: &Arc<Calls>, former: NodeIncarnation, conversations: &mut Conversations) {
-    let (postponed, now) = (&here.takeover.postponed, supervise::now().mono);
-    let waits =
-        |call: &Waiting| call.stage == Stage::Searching && !call.links.is_empty() && now.since(call.since) < ABSENCE;
-    let own = Vec::from_iter(postponed.select(former, waits).into_iter().filter_map(|id| postponed.linked(id)));
-    if own.is_empty() {
-        return;
-    }
-    conversations.refresh(here, &own).await;
-    // A node that has returned resumes its calls one by one, which would look like a takeover.
-    if here.cluster.replicated().member(former.node).is_none_or(|member| member.liveness != Liveness::Fenced) {
-        return;
-    }
-    for (index, linked) in (0_u32..).zip(&own) {
-        let (verdict, mut state) = (conversations.verdict(linked), postponed.0.lock());
-        let Some(call) = state.calls.get_mut(&linked.call).filter(|call| waits(call)) else { continue };
-        match verdict {
-            Verdict::Wait => call.links_seen = now,
-            Verdict::Unknown if now.since(call.links_seen) < LINK_TIMEOUT => {}
-            // A service cannot be asked, so its call follows that of the peer.
-            Verdict::Lead if now.since(call.since) >= FRESH && !call.has_peer => call.links_seen = now,
-            Verdict::Lead if now.since(call.since) >= FRESH => {
-                call.stage = Stage::Asking;
-                supervise::spawn(take_over_unless_ended(Arc::clone(here), linked.call, STAGGER * index));
-            }
-            Verdict::Lead | Verdict::Follow | Verdict::Unknown => {
-                state.take_over(here, linked.call, None, 0);
-            }
-        }
-    }
-}
-
-/// Leaves to a node that has returned the calls that it still has, and takes over those that it lost in a restart.
-async fn ask_returned(here: &Arc<Calls>, former: NodeIncarnation) {
-    let postponed = &here.takeover.postponed;
-    for calls in postponed.select(former, |_| true).chunks(PAGE) {
-        let question = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: calls.to_vec() };
-        let answer = here.cluster.ask(former.node, Kind::Checkpoint, question, TIMEOUT).await;
-        let Some(known) = answer.as_deref().and_then(Known::decode) else { return };
-        for (index, id) in calls.iter().enumerate() {
-            let mut state = postponed.0.lock();
-            match state.calls.get(id).map(|call| call.stage) {
-                None | Some(Stage::Asking) => {}
-                Some(Stage::Searching | Stage::Ended) if known.present.contains(id) => state.remove(here, *id),
-                Some(_) => {
-                    state.take_over(here, *id, None, known.durations_ms.get(index).copied().unwrap_or(0));
-                }
-            }
-        }
     }
 }

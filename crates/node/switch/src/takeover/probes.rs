@@ -7,9 +7,14 @@ use crate::cluster::SipProbe;
 use crate::transport::net::Net;
 use crate::{random, registrations};
 use ::call::effect::{Absent, MediaSide};
-use ::call::{Call, TiedParty};
+use ::call::{Call, RemoteParty};
+use parking_lot::Mutex;
+use placement::Liveness;
 use placement::{Member, NodeId};
+use primitives::clock::Instant;
+use sip::dialog::Dialog;
 use sip::{Builder, Flow, Method, Name};
+use std::collections::BTreeMap;
 use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
@@ -22,6 +27,11 @@ const AGAIN: Duration = Duration::from_secs(2);
 /// How long a takeover waits for a party to say whether it still has the call: three transmissions over UDP.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The interval for probing a silent node. Linux sends one ICMP error per second.
+const NODE_PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// After this time, a party that may ignore OPTIONS outside a dialog is also asked within its own.
+const DIALOG_PROBE_DELAY: Duration = Duration::from_millis(250);
+
 /// How a party was found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Found {
@@ -29,6 +39,46 @@ pub(super) enum Found {
     Reachable,
     /// It has registered at another node during the search.
     FailedOver,
+}
+
+/// What the SIP addresses of silent nodes have shown. They are probed before the nodes are fenced, so that the calls of a
+/// crashed process move without any wait.
+#[derive(Default)]
+pub(super) struct NodeHealth(Mutex<BTreeMap<NodeId, (Instant, Option<bool>)>>);
+
+impl NodeHealth {
+    /// Whether the node has responded or its port is closed; `None` if neither is known.
+    pub(super) fn is_running(&self, node: NodeId) -> Option<bool> {
+        self.0.lock().get(&node)?.1
+    }
+
+    pub(super) fn follow(&self, here: &Arc<Calls>) {
+        let (replicated, now) = (here.cluster.replicated(), supervise::now().mono);
+        let mut silent = here.cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
+        let has_calls = |node| {
+            here.replication.kept.incarnations().iter().any(|it| it.node == node)
+                || here.takeover.postponed.waits_for(node)
+        };
+        silent.retain(|peer| !peer.linked || !peer.is_heard());
+        self.0.lock().retain(|node, _| silent.iter().any(|peer| peer.id == *node));
+        for member in silent
+            .iter()
+            .filter_map(|peer| replicated.member(peer.id))
+            .filter(|it| it.liveness != Liveness::Fenced || has_calls(it.id))
+        {
+            let mut nodes = self.0.lock();
+            let (due, _) = nodes.entry(member.id).or_insert((now, None));
+            if now < *due {
+                continue;
+            }
+            *due = now + NODE_PROBE_INTERVAL;
+            let (here, member) = (Arc::clone(here), member.clone());
+            supervise::spawn(async move {
+                let is_running = here.effects.probes.is_running(&member).await;
+                here.takeover.health.0.lock().entry(member.id).and_modify(|known| known.1 = is_running);
+            });
+        }
+    }
 }
 
 /// Sends probes to parties and to other nodes.
@@ -60,9 +110,31 @@ impl Probes {
         matches!((response.code(), response.retry_after()), (Some(481), _) | (Some(500), None))
     }
 
+    /// The status with which a party responds to [`Dialog::probe`].
+    async fn probe_dialog(&self, dialog: &Dialog, flow: Flow) -> Option<u16> {
+        let (us, branch, transport) =
+            (self.clients.host(&flow), self.clients.routed_branch(), flow.transport.via_token());
+        let request = dialog.probe(format!("SIP/2.0/{transport} {us};branch={branch};rport"), 70).finish();
+        tokio::time::timeout(SESSION_TIMEOUT, self.clients.request(&branch, request, flow)).await.ok()?.ok()?.code()
+    }
+
+    /// Like [`Self::await_ping`], for a peer that responds only within its calls.
+    async fn await_response(&self, party: &RemoteParty) -> Flow {
+        let in_dialog = async {
+            let Some(flow) = party.direct.filter(|_| !party.is_tied) else { return pending().await };
+            loop {
+                tokio::time::sleep(DIALOG_PROBE_DELAY).await;
+                if self.probe_dialog(&party.dialog, flow).await.is_some() {
+                    return flow;
+                }
+            }
+        };
+        tokio::select! { biased; flow = self.await_ping(party) => flow, flow = in_dialog => flow }
+    }
+
     /// Returns the flow once the party has responded. The request is outside its dialog, where a higher CSeq would make
     /// the party reject the requests that the fenced node forwards (RFC 3261 §12.2.2).
-    async fn await_response(&self, party: &TiedParty) -> Flow {
+    async fn await_ping(&self, party: &RemoteParty) -> Flow {
         let Some(flow) = party.direct else { return pending().await };
         let (us, transport) = (self.clients.outlet.locals.advertised(&flow), flow.transport.via_token());
         loop {
@@ -98,11 +170,23 @@ pub(super) async fn has_ended(here: &Calls, call: &mut Call, found: &[(Flow, Flo
     true
 }
 
+/// Whether the caller of an unanswered call has a dialog that the checkpoint lacks. Its node then still serves it, with
+/// a callee that this node could not find. The second probe exposes a caller that responds alike for any dialog.
+pub(super) async fn has_progressed(here: &Calls, call: &Call, found: &[(Flow, Flow)]) -> bool {
+    let caller = call.remote_parties(&here.contexts.locals).first().map(|caller| caller.flow);
+    let Some(([own, unknown], former)) = call.unexpected_caller_dialogs().zip(caller) else { return false };
+    let (probes, flow) =
+        (&here.effects.probes, found.iter().find(|flows| flows.0 == former).map_or(former, |flows| flows.1));
+    let Some(flow) = here.cluster.usable_flow(flow) else { return false };
+    probes.probe_dialog(&own, flow).await.is_some_and(|code| code != 481)
+        && probes.probe_dialog(&unknown, flow).await == Some(481)
+}
+
 /// Looks for a flow to a party that avoids the `fenced` node, for as long as it `is_wanted`.
 pub(super) async fn search(
     here: &Calls,
     fenced: NodeId,
-    party: &TiedParty,
+    party: &RemoteParty,
     is_wanted: impl Fn() -> bool,
 ) -> Option<(Found, Flow)> {
     let (began, mut response) = (supervise::now().mono, pin!(here.effects.probes.await_response(party)));
@@ -134,7 +218,7 @@ pub(super) async fn search(
 async fn registration(
     here: &Calls,
     fenced: NodeId,
-    party: &TiedParty,
+    party: &RemoteParty,
     waited: Duration,
     timeout: Duration,
 ) -> Option<Flow> {

@@ -26,7 +26,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The most calls listed in one query to another node.
-const PAGE: usize = 1_024;
+pub(super) const PAGE: usize = 1_024;
 /// The initial pause between query rounds. It doubles up to a maximum.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LAST_PAUSE: Duration = Duration::from_secs(1);
@@ -38,6 +38,9 @@ const MAX_FAREWELLS: usize = 200_000;
 const KEPT: Duration = Duration::from_secs(300);
 /// The intervals for retransmitting a BYE over UDP. Its response goes to the call's new owner, so none is awaited.
 const REPEATS: [Duration; 3] = [Duration::from_millis(500), Duration::from_secs(1), Duration::from_secs(2)];
+
+/// How long a takeover may try to reach a party once the former node is back: three transmissions over UDP.
+const YIELD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A stored BYE, CANCEL or failure response that would end one leg of a call that another node has taken over.
 pub(crate) struct StoredTeardown {
@@ -252,10 +255,8 @@ impl Reclaim {
             given_up.iter().map(|(id, call)| (*id, call.takeovers)).collect()
         };
         for page in given_up.chunks(PAGE) {
-            // If a fenced member had the call, its checkpoint is on another node, so do not make the parties wait for
-            // that member.
-            let statuses = statuses(here, instance, page, &|member| fenced_incarnation(member).is_some()).await;
-            let due = page.iter().zip(statuses).flat_map(|((id, _), status)| self.take_due(*id, status));
+            let due =
+                page.iter().zip(locate(here, page).await).flat_map(|((id, _), status)| self.take_due(*id, status));
             send(here, due.collect());
         }
         !in_doubt.is_empty() || !given_up.is_empty()
@@ -321,7 +322,6 @@ fn version(slot: &CallSlot) -> (u32, Option<[u64; 2]>) {
 /// Builds this node's response to the query of node `asker` about one call. `takeovers` is how many times the call had
 /// been taken over when the asker had it.
 pub(super) fn holding(here: &Calls, asker: NodeIncarnation, (call, takeovers): (CallId, u32)) -> Holding {
-    here.takeover.overdue.leave(&[call]);
     if here.takeover.postponed.has(call) {
         return Holding::Checkpoint;
     }
@@ -329,9 +329,17 @@ pub(super) fn holding(here: &Calls, asker: NodeIncarnation, (call, takeovers): (
     let is_later = |own: u32| (own, here.cluster.me()) > (takeovers, asker.node);
     let records = &here.effects.records;
     // A CDR that is final here cannot yield to the asker's, whichever takeover was later.
-    let has_cdr = || records.waiting_takeovers(call).map_or_else(|| records.has_taken(call), is_later);
+    let has_cdr = || records.has_published(call) || records.waiting_takeovers(call).is_some_and(is_later);
     let has_had = match here.directory.find(call).filter(|place| !place.slot().has_left()) {
         Some(place) => {
+            if let Some(since) = place.slot().replica(|replica| replica.tentative_since)
+                && asker.node != here.cluster.me()
+            {
+                if let Some(actor) = place.actor().filter(|_| supervise::now().mono.since(since) >= YIELD_TIMEOUT) {
+                    actor.cast(CallMessage::Move(Move::Yield));
+                }
+                return Holding::Checkpoint;
+            }
             let (slot, (own, legs)) = (place.slot(), version(place.slot()));
             let is_owner = here.cluster.holds_lease(supervise::now().mono)
                 && !slot.is_of_former_incarnation(here.cluster.incarnation());
@@ -342,9 +350,7 @@ pub(super) fn holding(here: &Calls, asker: NodeIncarnation, (call, takeovers): (
         }
         None => has_cdr(),
     };
-    if here.takeover.claims.has(call) {
-        Holding::Unsettled
-    } else if here.replication.kept.knows(call, asker) {
+    if here.takeover.claims.has(call) || here.replication.kept.knows(call, asker) {
         Holding::Checkpoint
     } else if has_had {
         here.takeover.reclaim.connected.lock().get(call).map_or(Holding::Ended, Holding::Connected)
@@ -353,10 +359,10 @@ pub(super) fn holding(here: &Calls, asker: NodeIncarnation, (call, takeovers): (
     }
 }
 
-/// Asks all other members what became of these calls, each given with its takeover count. Unlike with [`statuses`], no
-/// member's response is optional.
+/// Asks what became of calls that this node no longer has, each given with its takeover count. If a fenced member had
+/// one, its checkpoint is on another node, so the parties need not wait for that member.
 pub(super) async fn locate(here: &Arc<Calls>, calls: &[(CallId, u32)]) -> Vec<TakeoverStatus> {
-    statuses(here, NodeIncarnation::of(&here.cluster), calls, &|_| false).await
+    statuses(here, NodeIncarnation::of(&here.cluster), calls, &|member| fenced_incarnation(member).is_some()).await
 }
 
 /// Queries the other members for the status of these calls. Each call is given with the number of times it had been

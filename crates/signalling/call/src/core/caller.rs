@@ -2,6 +2,7 @@
 
 use crate::capabilities::TRANSPARENT_OPTIONS;
 use crate::context::Env;
+use crate::core::leg::Leg;
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::record::{EmergencyRole, Findings, StirRecord};
@@ -13,6 +14,17 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 use trunk::Identity;
 use trunk::translate::Unread;
+
+/// An early dialog that the previous node had with a callee.
+#[derive(Clone, Debug)]
+pub(crate) struct FormerDialog {
+    /// The callee's trunk or SIP user.
+    pub(crate) callee: Arc<str>,
+    pub(crate) leg: Leg,
+    pub(crate) invite_seq: u32,
+    /// Our tag in the caller's dialog, in which the previous node may have passed the answer on.
+    pub(crate) caller_tag: Box<str>,
+}
 
 /// The details of a call's caller and its INVITE: source, numbers, identity and supported options.
 #[derive(Clone, Debug)]
@@ -56,6 +68,10 @@ pub(crate) struct Caller {
     /// Our To tags of the early dialogs that we have ended without notifying the caller, which may still send requests
     /// in them. They belong to failed attempts or to the call's previous node.
     pub(crate) early_tags: Box<[Box<str>]>,
+    /// After a takeover, the early dialogs of its callees that have not been tried yet.
+    pub(crate) former_dialogs: Box<[FormerDialog]>,
+    /// Whether it has been sent a provisional response other than 100 Trying.
+    pub(crate) has_dialog: bool,
 }
 
 impl Caller {
@@ -108,6 +124,8 @@ impl Caller {
             required: required.into_iter().collect(),
             session: (seconds > 0).then_some(Policy { seconds, min_seconds: env.settings.min_se }),
             early_tags: Box::default(),
+            former_dialogs: Box::default(),
+            has_dialog: false,
         }
     }
 

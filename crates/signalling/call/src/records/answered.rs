@@ -6,6 +6,7 @@ use crate::core::attempt::Try;
 use crate::core::leg::{GUEST, Leg};
 use crate::effect::{Direction, Effect, Event as Count, MediaSide};
 use crate::record::{CallDirection, EndedBy, Record, Row};
+use crate::records::audio_presence::AudioWatch;
 use crate::records::charging::{self, Callee, Ending};
 use primitives::clock::{Instant, Now};
 use std::sync::Arc;
@@ -37,6 +38,8 @@ pub(crate) struct EarlyEnd {
     pub(crate) linked_silence: Option<LinkedSilence>,
     /// The party that has left was not transferring the call, so the time since is not charged in its place.
     pub(crate) is_wait_free: bool,
+    /// Set while the node may miss the end of the call.
+    pub(crate) audio: Option<AudioWatch>,
 }
 
 /// A linked call's report of when the audio stopped.
@@ -48,6 +51,14 @@ pub(crate) struct LinkedSilence {
 }
 
 impl Connected {
+    pub(crate) fn audio_watch(&self) -> Option<&AudioWatch> {
+        self.early_end.as_ref()?.audio.as_ref()
+    }
+
+    pub(crate) fn audio_watch_mut(&mut self) -> &mut AudioWatch {
+        self.early_end.get_or_insert_default().audio.get_or_insert_default()
+    }
+
     pub(crate) const fn new(callee: Callee, answered: Instant, until: Instant) -> Self {
         Self { callee, side: MediaSide::B, other: None, until, answered, left: None, early_end: None }
     }
@@ -155,7 +166,8 @@ impl Connected {
         let left = self.left.filter(|(left, _)| *left == side && !self.callee_of(side).is_some_and(is_inbound_sale));
         let over = self.early_end.as_ref().and_then(|end| end.over_since);
         let silent = self.linked_silence(env).map(|it| self.not_before_answer(it.since));
-        let over = over.into_iter().chain(silent).min_by_key(|at| at.mono);
+        let interrupted = self.audio_watch().and_then(AudioWatch::interrupted_at).map(|at| self.not_before_answer(at));
+        let over = over.into_iter().chain(silent).chain(interrupted).min_by_key(|at| at.mono);
         Env { now: left.map(|(_, at)| at).or(over).unwrap_or(env.now), ..*env }
     }
 }

@@ -262,6 +262,10 @@ impl Dialling {
                 Stage::Inquiring { .. } => {}
                 Stage::Acquiring { attempt, .. } => core.resources.forget_acquiring(attempt.number),
                 Stage::Anchoring { attempt, .. } => core.resources.release_egress(&mut core.out, attempt.number),
+                Stage::Adopting(adoption) => {
+                    adoption.give_up(core, env);
+                    core.resources.release_egress(&mut core.out, adoption.attempt.number);
+                }
                 Stage::Trying(outgoing) => outgoing.give_up(core, env, reason),
             }
         }

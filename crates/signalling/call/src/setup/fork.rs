@@ -81,7 +81,7 @@ pub(crate) fn path_of(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &M
 }
 
 /// Pairs a leg of an attempt with one to the other party, and returns the pair's index.
-fn add_path(core: &mut Core, env: &Env<'_>, attempt: &Try, called: Leg) -> Option<usize> {
+pub(crate) fn add_path(core: &mut Core, env: &Env<'_>, attempt: &Try, called: Leg) -> Option<usize> {
     let (side, called) = (attempt.side(), Leg { attempt: attempt.number, ..called });
     let other =
         if core.invite.is_some() { callers_leg(core, env)? } else { core.paths.first()?.leg(side.other()).clone() };

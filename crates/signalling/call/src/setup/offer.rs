@@ -118,7 +118,7 @@ pub(super) fn standing(core: &mut Core, attempt: &Try) -> Result<Option<Arc<Sess
 }
 
 /// Writes the offer for an attempt's first hop, if the other party has made one or the hop needs one.
-pub(super) fn write(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result<Option<Bytes>, Failure> {
+pub(crate) fn write(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result<Option<Bytes>, Failure> {
     let (standing, is_ours, side) = (standing(core, attempt), makes_offer(core, attempt), attempt.side());
     let mut own = attempt.media.take();
     own.iter_mut().for_each(|own| own.anchor(ports(core)));

@@ -90,7 +90,10 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &M
 
 /// Acknowledges a provisional response that is not forwarded, and keeps its SDP, which a 2xx need not repeat.
 fn absorb(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) {
+    let known = core.paths.len();
     let Some(path) = fork::path_of(core, env, attempt, message) else { return };
+    // A node that takes the call over needs the dialog to find out whether this callee has answered.
+    core.out.extend((path >= known && core.invite.is_some()).then_some(Effect::Checkpoint(Point::C1)));
     let has_offer = reliability::has_offer(core) || offer::makes_offer(core, attempt);
     let needs_prack = message.lists(Name::Require, OPTION) && has_offer;
     if (!needs_prack || reliability::acknowledge(core, env, (path, attempt.side()), message)) && message.has_sdp() {

@@ -44,6 +44,7 @@ impl Answering {
             Some(media) => core.media.resume(*media),
             None => core.recall_offer(env, &answer.attempt),
         }
+        crate::setup::adoption::end_remaining(core, env);
         let (attempt, path) = (&*answer.attempt, answer.path);
         fork::reveal(core, path);
         let kept = core.paths.swap_remove(path);

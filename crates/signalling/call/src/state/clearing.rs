@@ -261,6 +261,7 @@ fn last_rows(
 /// Ends an unanswered call and writes its final CDR at once, without media statistics. `notified` is the status sent to the
 /// caller.
 fn conclude(core: &mut Core, env: &Env<'_>, attempt: Option<&Try>, ending: &Ending, notified: u16) {
+    crate::setup::adoption::end_remaining(core, env);
     let callee = attempt.map(Callee::of).unwrap_or_default().unanswered(core, env, attempt);
     if let Some(attempt) = attempt {
         core.count_failed_attempt(attempt, ending.code);

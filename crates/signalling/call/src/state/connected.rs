@@ -88,7 +88,13 @@ impl Connected {
     }
 
     /// Handles the response to a request of ours, or the lack of one, which counts as a 408 (RFC 3261 §8.1.3.1).
-    fn on_result(self: Box<Self>, core: &mut Core, env: &Env<'_>, about: About, response: Option<&Message>) -> State {
+    fn on_result(
+        mut self: Box<Self>,
+        core: &mut Core,
+        env: &Env<'_>,
+        about: About,
+        response: Option<&Message>,
+    ) -> State {
         let code = response.map_or(408, |response| response.code().unwrap_or(0));
         match (about.purpose, response) {
             (Purpose::Bridge { server }, None) => forward::lost(core, env, server),
@@ -119,6 +125,14 @@ impl Connected {
             (Purpose::Notify, _) => transferor::end(core, env),
             (Purpose::AfterTakeover(_) | Purpose::MediaRestart, Some(response)) => {
                 core.meet_stray(env, about.client, response)
+            }
+            (Purpose::StillWaits, _)
+                if let Some(side) = self.audio_watch().and_then(|it| it.probed_side(about.client)) =>
+            {
+                if code == 481 && core.media.company().next().is_none() {
+                    return self.end(core, env, 41, ENDED_WHILE_DOWN);
+                }
+                self.audio_watch_mut().on_response(env.now.mono, side, code);
             }
             // The probe of a silent listener. A proxy may respond for a party that is gone.
             (Purpose::StillWaits, _) if let Some(since) = core.media.last_sign().filter(|_| code >= 200) => {

@@ -52,6 +52,23 @@ impl Checkpoint {
         Ok(Self(snapshot).encode())
     }
 
+    /// Notes in a serialised checkpoint which node may still carry the call, and its incarnation; 0 for none.
+    ///
+    /// # Errors
+    /// As [`crate::Call::restore`].
+    pub fn with_former_node(bytes: &[u8], node: u64, incarnation: u64) -> Result<Vec<u8>, Error> {
+        let mut snapshot = Snapshot::read(bytes)?;
+        (snapshot.extension.former_node, snapshot.extension.former_incarnation) = (node, incarnation);
+        Ok(Self(snapshot).encode())
+    }
+
+    /// The node and incarnation from [`Self::with_former_node`].
+    #[must_use]
+    pub fn former_node(bytes: &[u8]) -> Option<(u64, u64)> {
+        let extension = Snapshot::read(bytes).ok()?.extension;
+        (extension.former_node != 0).then_some((extension.former_node, extension.former_incarnation))
+    }
+
     /// Notes in a serialised checkpoint, taken at `written`, that the call is not known to have been up after `alive`.
     /// A further takeover then bills no later time unless the parties confirm the call.
     ///
@@ -178,8 +195,11 @@ pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) 
             findings: caller.findings.clone(),
             did_account: caller.did_owner.as_ref().map(|owner| owner.name.to_string()).unwrap_or_default(),
             siprec: StoredSiprec::of_call(core),
+            caller_lacks_dialog: state.answered().is_none() && !caller.has_dialog,
+
             confirmed_ms: moving
                 .and_then(|moving| Some(millis(moving.unconfirmed_since()?.since(state.answered()?.answered)))),
+            ..Extension::default()
         },
     }))
 }

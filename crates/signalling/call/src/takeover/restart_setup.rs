@@ -4,6 +4,7 @@
 use crate::context::{Env, past};
 use crate::core::attempt::{Route, Try, diversion_reason};
 use crate::core::caller::Caller;
+use crate::core::caller::FormerDialog;
 use crate::core::event::Event;
 use crate::core::leg::Leg;
 use crate::core::reroute::{moved, way_back};
@@ -11,17 +12,21 @@ use crate::core::resources::GrantedHops;
 use crate::core::transactions::Purpose;
 use crate::core::{Core, reliability, response_flow};
 use crate::effect::{Effect, MediaSide, Point};
-use crate::record::ENDED_WHILE_DOWN;
-use crate::setup::{emergency, lookups};
+use crate::identity::source::Source;
+use crate::record::{ENDED_WHILE_DOWN, EndedBy};
+use crate::records::charging::{Callee, Ending};
+use crate::setup::adoption::end_early;
+use crate::setup::{emergency, lookups, write_invite};
 use crate::state::{Admitting, Calling, State};
-use crate::takeover::format::{AttemptPart, Setup, TryPart};
+use crate::takeover::format::{AttemptPart, Out, Setup, TryPart};
 use crate::takeover::restore::{restore_leg, restore_target};
 use crate::takeover::undo::{Restored, Undone, recall, release_spare_egress};
 use primitives::clock::{Instant, Now, Wall};
 use rating::Role;
 use routing::{Attempt, AttemptDetails, BillTo, CallerId, Missed};
 use schema::{Number, Ported};
-use sip::{Builder, Method, Transport};
+use sip::dialog::Dialog;
+use sip::{Builder, Message, Method, Transport};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,7 +42,12 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
             waiting.resume(core, env, Restored::Elsewhere);
         }
         repeat_provisional(core, env, &setup);
+        if undone.postponed.is_some() && setup.attempt.as_ref().is_some_and(|attempt| attempt.ringing.is_some()) {
+            probe_caller(core, env);
+        }
     }
+    record_unknown_leg(core, env, &setup, &undone.invites, state.since);
+    let abandoned = keep_early_dialogs(core, env, &setup, &undone.invites);
     let current = setup.attempt().unwrap_or(0);
     // The members of a group are called again at once, and need their channels for that.
     release_spare_egress(core, if more.is_group_ringing { &[] } else { &undone.invites }, Some(current));
@@ -45,9 +55,7 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
         let keeps_channel = out.attempt == current;
         recall(core, env, out, Restored::Elsewhere, keeps_channel);
     }
-    for part in setup.early {
-        end_early(core, env, restore_leg(part, Duration::ZERO, env.now.mono));
-    }
+    abandoned.into_iter().for_each(|leg| end_early(core, env, leg));
     if undone.is_overdue {
         core.events.push_back(Event::Hangup { reason: ENDED_WHILE_DOWN });
         return State::Admitting(state);
@@ -86,6 +94,7 @@ fn adopt_caller(core: &mut Core, env: &Env<'_>, setup: &Setup) {
     let caller = Caller::of_invite(env, former.source, former.server, &invite, &flow, tag);
     let caller = core.caller.insert(Box::new(Caller {
         started: former.started,
+        has_dialog: former.has_dialog,
         findings: former.findings,
         did_owner: former.did_owner,
         lrn: former.lrn,
@@ -110,12 +119,52 @@ fn repeat_provisional(core: &mut Core, env: &Env<'_>, setup: &Setup) {
     reliability::send(core, env, (180, b""), (&caller.tag.clone(), false), Builder::finish);
 }
 
-/// Sends BYE in an early dialog in addition to the CANCEL, in case the callee has answered and its 2xx went to the
-/// call's previous node.
-fn end_early(core: &mut Core, env: &Env<'_>, mut leg: Leg) {
-    leg.take_over(env.locals, core.spare(), false);
-    let credentials = core.credentials_for(&leg);
-    core.request_detached(env, (MediaSide::B, leg), (Method::Bye, Purpose::FireAndForget), credentials);
+/// Writes a row for an INVITE to a carrier that has no known dialog. It may have been answered, which only the
+/// previous node can find out.
+fn record_unknown_leg(core: &mut Core, env: &Env<'_>, setup: &Setup, invites: &[Out], since: Instant) {
+    let Some(part) = setup.attempt.as_ref().filter(|_| setup.early.is_empty()) else { return };
+    let current = invites.iter().find(|out| !out.given_up).and_then(|out| Message::parse(out.bytes.clone()).ok());
+    let Some((invite, caller)) = current.zip(core.caller.as_deref()) else { return };
+    let mut attempt = restore_try(env, part.clone(), (core.caller_id(), caller.ported()), since);
+    if attempt.egress().is_none() {
+        return;
+    }
+    write_invite::write_numbers(env, caller, &mut attempt);
+    core.attempts += 1;
+    (attempt.number, attempt.call_id) = (core.attempts, invite.call_id().into());
+    core.close_row(env, &Callee::of(&attempt), &Ending::new(487, 16, EndedBy::Switch, "repeated after takeover"));
+}
+
+/// Keeps the previous node's early dialogs with callees for [`crate::setup::adoption`]. Returns those of abandoned INVITEs.
+fn keep_early_dialogs(core: &mut Core, env: &Env<'_>, setup: &Setup, invites: &[Out]) -> Vec<Leg> {
+    let invites =
+        Vec::from_iter(invites.iter().filter(|out| !out.given_up).flat_map(|out| Message::parse(out.bytes.clone())));
+    let (mut kept, mut abandoned) = (Vec::new(), Vec::new());
+    for (part, caller_tag) in setup.early.iter().rev().zip(setup.early_tags.iter().rev().cloned()) {
+        let mut leg = restore_leg(part.clone(), Duration::ZERO, env.now.mono);
+        leg.take_over(env.locals, core.spare(), false);
+        let cseq = invites.iter().find(|invite| invite.call_id() == leg.dialog.call_id()).and_then(Message::cseq);
+        match core.resources.acquired_target(leg.attempt).zip(cseq) {
+            Some((target, cseq)) => {
+                let callee = Source::at(target).name().clone();
+                kept.push(FormerDialog { callee, leg, invite_seq: cseq.number, caller_tag });
+            }
+            None => abandoned.push(leg),
+        }
+    }
+    if let Some(caller) = &mut core.caller {
+        caller.former_dialogs = kept.into();
+    }
+    abandoned
+}
+
+/// Asks the caller at once whether it still waits, because the previous node may have gone on to serve the whole call.
+/// The CSeq is below that of any later request.
+fn probe_caller(core: &mut Core, env: &Env<'_>) -> Option<()> {
+    let (caller, invite) = (core.caller.as_ref().filter(|it| it.has_dialog && it.server != 0)?, core.invite.as_ref()?);
+    let leg = Leg::new(Dialog::uas(invite, &caller.tag)?, caller.flow, caller.roams, invite, env.locals);
+    core.request_detached(env, (MediaSide::A, leg), (Method::Options, Purpose::StillWaits), None);
+    Some(())
 }
 
 fn restore_try(env: &Env<'_>, part: TryPart, caller: (CallerId, Option<Ported>), since: Instant) -> Try {

@@ -46,6 +46,7 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (
     core.siprec = snapshot.extension.siprec.take().and_then(|stored| stored.restore_all(env));
     let has_channel = snapshot.caller.has_channel;
     let mut caller = restore_caller(snapshot.caller, env);
+    caller.has_dialog = !snapshot.extension.caller_lacks_dialog;
     caller.stir = snapshot.extension.received_stir.take();
     caller.findings = snapshot.extension.findings.take();
     caller.did_owner = env.view.account(&snapshot.extension.did_account).cloned();
@@ -212,6 +213,8 @@ pub(crate) fn restore_caller(part: CallerPart, env: &Env<'_>) -> Caller {
         emergency: part.emergency,
         hidden: part.hidden,
         early_tags: Box::default(),
+        former_dialogs: Box::default(),
+        has_dialog: true,
     }
 }
 

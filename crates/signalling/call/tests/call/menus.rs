@@ -241,7 +241,8 @@ fn groups_ring_on_after_a_takeover() {
         let mut world = calling(&format!("to = 'group:{group}'"), [rings(), answers(3_000), rings(), rings()]);
         world.fail_over(SECOND);
         world.run_for(SECOND * 12);
-        assert_eq!(invites(&world, ONE), 2, "{}", world.trace());
+        // One of them asks whether the first was answered.
+        assert_eq!(invites(&world, ONE), 3, "{}", world.trace());
         talks_to(&mut world, TWO);
     }
 }

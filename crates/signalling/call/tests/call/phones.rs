@@ -144,7 +144,8 @@ fn all_phones_are_called_again_after_a_takeover() {
     world.run_for(SECOND);
     for phone in &world.agents[1..] {
         let invites = phone.seen.requests.iter().filter(|method| **method == Method::Invite).count();
-        assert_eq!(invites, 2, "{}", world.trace());
+        // One of them asks whether the first was answered.
+        assert_eq!(invites, 3, "{}", world.trace());
     }
     world.run_for(SECOND * 5);
     assert!(world.agents[CALLER].is_talking(), "{}", world.trace());

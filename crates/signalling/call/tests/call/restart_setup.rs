@@ -64,7 +64,8 @@ fn a_ringing_call_is_answered_from_the_new_node() {
         let world = assert_talks(world, BOB);
         assert!(world.agents[CAROL].seen.requests.is_empty(), "the same attempt again");
         assert_eq!(former, 1);
-        assert_eq!(world.node.rows.len(), 1, "{:?}", world.node.rows);
+        // A leg that had no dialog may have been answered, and so has a row.
+        assert_eq!(world.node.rows.len(), 1 + usize::from(after < 100), "{:?}", world.node.rows);
     }
 }
 
@@ -124,7 +125,7 @@ fn the_delay_until_it_rings_is_that_of_the_caller() {
     world.fail_over(SECOND);
     world.run_for(SECOND * 3);
     let world = assert_talks(world, BOB);
-    let delay = world.node.rows[0].pdd_ms.expect("answered");
+    let delay = world.node.rows[1].pdd_ms.expect("answered");
     assert!(delay.abs_diff(3_500) < 50, "{delay}");
 }
 
@@ -470,4 +471,18 @@ fn an_answer_that_the_ack_was_to_bring_comes_by_either_way() {
         world.assert_settled();
         assert!(world.agents[ALICE].seen.ended);
     }
+}
+
+#[test]
+fn a_callee_that_has_answered_the_failed_node_is_kept() {
+    let mut world = calling(Script::default(), vec![answering_after(1_000)]);
+    world.run_for(Duration::from_millis(500));
+    let first = initial(&world, BOB);
+    world.node.is_dead = true;
+    world.run_for(SECOND);
+    world.fail_over(SECOND);
+    world.run_for(SECOND);
+    let world = assert_talks(world, BOB);
+    assert_eq!(initial(&world, BOB).call_id(), first.call_id(), "{}", world.trace());
+    assert_eq!(Vec::from_iter(world.node.rows.iter().map(|row| &*row.egress_call_id)), [first.call_id()]);
 }

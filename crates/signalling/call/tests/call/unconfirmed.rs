@@ -80,3 +80,39 @@ fn checkpoint_of_a_queued_takeover_keeps_the_time_of_the_first_failure() {
     let end = |effect| if let Effect::Record(Record::Revise(row)) = effect { Some(row.ended.0) } else { None };
     assert_eq!(std::iter::from_fn(|| call.poll_effect()).find_map(end), Some(now.wall.0 + 2_000));
 }
+
+/// Reports to a node without a lease that the callee has sent no audio for this long.
+fn report_quiet(world: &mut World, quiet: Duration) {
+    let node = &mut world.node;
+    let cx = call::Context { view: &node.view, settings: &node.settings, locals: &node.locals };
+    node.calls[0].watch_audio(&cx, world.now, [Some(Duration::ZERO), Some(quiet)], false);
+    // Any input makes the node execute the call's effects.
+    node.input(world.now, &mut world.net, 0, Input::RecordingLost);
+    world.run_for(SECOND);
+}
+
+#[test]
+fn a_cut_off_node_bills_a_silent_party_only_if_it_responds() {
+    for is_listening in [true, false] {
+        let mut world = talking();
+        let last_audio = world.now.wall.0 - 2_000;
+        world.agents[CALLEE].script.unresponsive = !is_listening;
+        report_quiet(&mut world, SECOND * 2);
+        report_quiet(&mut world, SECOND * 3);
+        let end = if is_listening { world.now.wall.0 } else { last_audio };
+        hang_up(&mut world, "operator");
+        assert_ends(world, "operator", end);
+    }
+}
+
+#[test]
+fn a_cut_off_node_learns_from_a_party_that_its_call_was_taken_over() {
+    let mut world = talking();
+    let cut_off = world.node.calls[0].clone();
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 2);
+    world.node.calls[0] = cut_off;
+    assert!(!world.node.calls[0].is_superseded());
+    report_quiet(&mut world, SECOND * 2);
+    assert!(world.node.calls[0].is_superseded(), "{}", world.trace());
+}

@@ -80,8 +80,14 @@ impl Scene {
 
     pub(super) fn take_over(&mut self) {
         self.lost_effects = self.effects().len();
+        // An answer that crossed the takeover's own CANCEL would win the call.
+        let crosses = |agent: &mut Agent| std::mem::take(&mut agent.script.answer_crosses_cancel);
+        let crossing = Vec::from_iter(self.world.agents.iter_mut().map(crosses));
         self.world.fail_over(Duration::ZERO);
         self.wait(2);
+        for (agent, crosses) in self.world.agents.iter_mut().zip(crossing) {
+            agent.script.answer_crosses_cancel = crosses;
+        }
     }
 
     /// Passes an input to the caller's call, unless that has ended.

@@ -79,6 +79,10 @@ impl Agent {
     }
 
     fn on_ack(&mut self, now: Now, message: &Message) {
+        // There is no 2xx to acknowledge in an early dialog.
+        if self.dialogs.iter().any(|dialog| dialog.is_early() && dialog.matches(message)) {
+            return;
+        }
         self.seen.acks += 1;
         self.heed(message);
         self.seen.ack_credentials.push(message.get(Name::ProxyAuthorization).map(str::to_owned));
@@ -153,6 +157,11 @@ impl Agent {
         // After hanging up, the dialog is gone even if the BYE was never received (RFC 3261 §15.1.1).
         if self.script.forgets && self.seen.ended && matches!(message.method(), Method::Invite | Method::Update) {
             return self.answer_last(now, 481, None);
+        }
+        // The first INVITE was cancelled (RFC 3261 §12.3), or is still pending (§14.2).
+        let is_callee = self.dialogs[at].local_tag().starts_with("callee");
+        if message.method() == Method::Invite && is_callee && self.dialogs[at].is_early() {
+            return self.answer_last(now, if self.seen.ended { 481 } else { 500 }, None);
         }
         if message.method() == Method::Notify {
             self.note(message);

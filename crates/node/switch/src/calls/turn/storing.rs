@@ -18,7 +18,6 @@ impl Turn<'_> {
     /// Stores what must outlive this process before `effect` is executed. Returns the effect if it is still to be.
     pub(super) fn store_before(&mut self, now: Now, effect: Effect) -> Option<Effect> {
         if let Effect::Record(record @ Record::Open(row)) = &effect
-            && self.is_standalone()
             && self.store_teardown(now, Some(row))
         {
             self.here.effects.account((self.slot, &mut self.memory.trace), now, record);
@@ -26,7 +25,7 @@ impl Turn<'_> {
         }
         let dials = matches!(&effect, Effect::Send { outline, .. }
             if outline.method == sip::Method::Invite && outline.code.is_none() && !outline.is_within);
-        if (dials || matches!(effect, Effect::Checkpoint(Point::C4))) && self.is_standalone() {
+        if dials || matches!(effect, Effect::Checkpoint(Point::C4)) {
             self.store_teardown(now, None);
         }
         self.hold_trying(now, effect)
@@ -48,6 +47,15 @@ impl Turn<'_> {
             self.memory.keeps_credit = true;
             self.slot.reservations(|reservations| reservations.keep(attempt));
         }
+        if row.is_final
+            && row.takeovers > 0
+            && &*row.reason == ::call::record::ENDED_WHILE_DOWN
+            && self.may_have_ended_elsewhere(&row)
+        {
+            check_stored(self.here.effects.records.hold(&row));
+            self.here.effects.records.abandon(self.id);
+            return self.here.effects.account((self.slot, &mut self.memory.trace), now, &Record::Close(row));
+        }
         let (replicated_in, record) = (self.slot.replicated_in().filter(|_| row.is_final), Record::Close(row));
         let Some(incarnation) = replicated_in else { return drop(self.perform(now, Effect::Record(record))) };
         self.here.effects.account((self.slot, &mut self.memory.trace), now, &record);
@@ -56,10 +64,22 @@ impl Turn<'_> {
         }
     }
 
-    /// Whether a node that takes the call over would write a CDR row with the same `id`. That does not apply to a leg
-    /// replaced by a transfer: the parties were on this node then, and later checkpoints no longer have the leg.
-    pub(super) fn may_be_written_twice(&self, row: &Row) -> bool {
-        row.answered.is_none() || self.call.has_ended()
+    /// Whether a node that is down may have taken the call over before this one, and have written its final row.
+    fn may_have_ended_elsewhere(&self, row: &Row) -> bool {
+        let (cluster, replicated) = (&self.here.cluster, self.here.cluster.replicated());
+        let owners = replicated.shard(self.id.shard).past.iter().filter(|(epoch, _)| *epoch >= self.id.epoch);
+        let down = owners.map(|(_, node)| *node).filter(|node| *node != cluster.me() && !cluster.is_up(*node));
+        std::collections::BTreeSet::from_iter(down).len() > row.takeovers as usize
+    }
+
+    /// Stores the rows among the effects of a call that this node gives up, as its observations.
+    pub(super) fn keep_rows(&self, effects: &[Effect]) {
+        let records = &self.here.effects.records;
+        for effect in effects {
+            if let Effect::Record(record) = effect {
+                check_stored(if let Record::Close(row) = record { records.hold(row) } else { records.put(record) });
+            }
+        }
     }
 
     /// Stores a finished CDR row until it is known which node writes it. If a party has ended the call, the other nodes
@@ -91,6 +111,11 @@ impl Turn<'_> {
         let point = if self.memory.trying.is_some() { Point::C0 } else { point };
         let replication = &self.here.replication;
         let has_backup = replication.has_backup(self.id) && !self.is_in_doubt();
+        // So does the first 18x. A dialog that the standby lacks then proves that this node has outlived their link.
+        let opens_dialog = has_backup
+            && self.call.caller_has_dialog()
+            && !std::mem::replace(&mut self.memory.has_replicated_dialog, true);
+        let point = if opens_dialog && point == Point::C1 && self.call.takeovers() == 0 { Point::C0 } else { point };
         // In a cluster, a standby may be assigned later and is then sent this state as the latest.
         let is_alone = !has_backup && self.here.cluster.parts() == 1;
         if is_alone && !self.call.has_ended() && !self.needs_state(point) {

@@ -42,6 +42,7 @@ impl Turn<'_> {
             if cluster.reach.reports().is_shut_out(cluster.me(), &cluster.in_service()) {
                 return self.memory.trying.iter_mut().for_each(|trying| trying.1 = now.mono + TIMEOUT);
             }
+            self.store_teardown(now, None);
             self.checkpoint(now, Point::C0);
         }
         if self.slot.held_until().is_none() {

@@ -11,6 +11,7 @@ use crate::inquiry::{Inquiry, Reply};
 use crate::note::Note;
 use crate::record::EndedBy;
 use crate::records::charging::Ending;
+use crate::setup::adoption::{Adopted, Adoption};
 use crate::setup::fork::{self, Answer};
 use crate::setup::outgoing_invite::{AttemptAction, OutgoingInvite};
 use crate::setup::{blocking, lookups, offer, pickup, provisional, write_invite};
@@ -33,6 +34,8 @@ pub(super) enum Stage {
     Acquiring { attempt: Box<Try>, until: Instant },
     /// Waiting for these relay ports.
     Anchoring { attempt: Box<Try>, until: Instant, ports: Wanted },
+    /// Finding out whether the callee has answered the call's previous node.
+    Adopting(Box<Adoption>),
     /// The INVITE is outstanding.
     Trying(Box<OutgoingInvite>),
 }
@@ -131,6 +134,7 @@ impl Stage {
             Self::Inquiring { attempt, .. } | Self::Acquiring { attempt, .. } | Self::Anchoring { attempt, .. } => {
                 attempt
             }
+            Self::Adopting(adoption) => &adoption.attempt,
             Self::Trying(outgoing) => outgoing.attempt(),
         }
     }
@@ -138,6 +142,7 @@ impl Stage {
     pub(super) fn poll_timeout(&self) -> Instant {
         match self {
             Self::Inquiring { until, .. } | Self::Acquiring { until, .. } | Self::Anchoring { until, .. } => *until,
+            Self::Adopting(adoption) => adoption.until,
             Self::Trying(outgoing) => outgoing.poll_timeout(),
         }
     }
@@ -151,6 +156,7 @@ impl Stage {
             (Event::Replied(replied, _), Self::Inquiring { id, .. }) => replied == id,
             (Event::Replied(id, _), Self::Trying(outgoing)) => outgoing.awaits(*id),
             (Event::Anchored(_), Self::Anchoring { .. }) => true,
+            (_, Self::Adopting(adoption)) => adoption.awaits(event),
             (Event::Response { about, .. } | Event::Lost { about, .. }, Self::Trying(outgoing)) => {
                 outgoing.awaits(about.client)
             }
@@ -172,6 +178,7 @@ impl Stage {
     /// Handles an awaited event or the timeout.
     pub(super) fn on_event(self, core: &mut Core, env: &Env<'_>, event: Event) -> Turn {
         match (self, event) {
+            (Self::Adopting(adoption), event) => follow_adoption(adoption.on_event(core, env, event), core, env),
             (Self::Inquiring { mut attempt, request, .. }, event) => {
                 let reply = if let Event::Replied(_, reply) = event { Some(*reply) } else { None };
                 let Err(why) = lookups::conclude_for(core, env, &mut attempt, (&request, reply)) else {
@@ -217,14 +224,7 @@ impl Stage {
                 core.refuse(env, request.server, code);
                 Turn::Pending(Self::Trying(outgoing))
             }
-            (Self::Trying(outgoing), Event::Request(request)) => {
-                let Some(answer) = pickup::answer(core, env, outgoing.attempt(), &request) else {
-                    core.refuse(env, request.server, 488);
-                    return Turn::Pending(Self::Trying(outgoing));
-                };
-                outgoing.picked_up(core, env);
-                Turn::Answered(answer)
-            }
+            (Self::Trying(outgoing), Event::Request(request)) => pick_up(core, env, outgoing, &request),
             (Self::Trying(mut outgoing), Event::Response { about, message }) => {
                 let message =
                     trunk_rules::received_response(core, outgoing.attempt(), &message).map_or(message, Box::new);
@@ -264,8 +264,28 @@ fn request_ports(core: &mut Core, env: &Env<'_>, attempt: Box<Try>, ports: Wante
     Turn::Pending(Stage::Anchoring { attempt, until: env.now.mono + env.settings.max_wait, ports })
 }
 
+fn pick_up(core: &mut Core, env: &Env<'_>, outgoing: Box<OutgoingInvite>, request: &Incoming) -> Turn {
+    let Some(answer) = pickup::answer(core, env, outgoing.attempt(), request) else {
+        core.refuse(env, request.server, 488);
+        return Turn::Pending(Stage::Trying(outgoing));
+    };
+    outgoing.picked_up(core, env);
+    Turn::Answered(answer)
+}
+
+fn follow_adoption(adopted: Adopted, core: &mut Core, env: &Env<'_>) -> Turn {
+    match adopted {
+        Adopted::Pending(adoption) => Turn::Pending(Stage::Adopting(adoption)),
+        Adopted::Yes(answer) => Turn::Answered(answer),
+        Adopted::No(attempt) => send(core, env, *attempt),
+    }
+}
+
 /// Sends the attempt's INVITE to its first hop. A local party answers at once instead.
 fn send(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> Turn {
+    if Adoption::is_due(core, &attempt) {
+        return follow_adoption(Adoption::begin(core, env, attempt), core, env);
+    }
     core.out.push_back(Effect::Checkpoint(Point::C0));
     let is_local = attempt.plan.target.is_local_party();
     if is_local && attempt.plan.target.trunk().is_some_and(|trunk| trunk.is_echo()) {

@@ -1,0 +1,332 @@
+//! Merges observations into the cluster's CDRs: the rows of calls that other nodes may have recorded too. They come
+//! from a crash, a partition, a restored image, a removed node's replica or imported files.
+//!
+//! What [`cdr::merge`] finds to be new enters this node's log, and is exported and charged like any row. That is
+//! exactly-once if the history has all rows of the call, and no other node adds one meanwhile. So this node asks every
+//! member, marks the calls as being merged, and asks again: of two nodes that do so at once, at least one sees the
+//! other's mark. It then waits until the history has what their logs had at that moment.
+
+use crate::Handle;
+use crate::cluster::{Cluster, MergeState, TakeoverClaims};
+use crate::csv_file::Line;
+use crate::finished::{Finished, Origin};
+use crate::op::Batch;
+use crate::outbox::Outbox;
+use crate::outbox::home::is_former;
+use crate::outbox::orphans::REMEMBERED;
+use crate::removed_nodes::others;
+use crate::wire::{self, Message};
+use call::CallId;
+use call::record::Row;
+use cdr::{CallIndex, Cdr, Column};
+use parking_lot::Mutex;
+use placement::NodeId;
+use primitives::clock::{Instant, Wall};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// The most calls in one query.
+const CALLS_PER_QUERY: usize = 1_024;
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const HISTORY_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The longest wait for the members to deliver their rows to the history.
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(10);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub(crate) struct Merger {
+    /// Weak, because the history refers to the node that owns this log.
+    history: Mutex<Option<Weak<dyn CallIndex>>>,
+    /// Held during a round. It has the time of the last warning.
+    round: Arc<tokio::sync::Mutex<Option<Instant>>>,
+}
+
+/// Each member's reply, including this node's.
+type Replies = Vec<(NodeId, TakeoverClaims)>;
+
+/// Calls that no other node merges until this is dropped.
+struct Claim<'o> {
+    outbox: &'o Outbox,
+    calls: Vec<CallId>,
+    replies: Replies,
+}
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        self.outbox.state().merging.clear();
+    }
+}
+
+impl Claim<'_> {
+    fn has_history(&self) -> bool {
+        self.replies.iter().all(|(_, reply)| reply.merge.as_ref().is_some_and(|state| state.stored.is_some()))
+    }
+
+    fn is_published(&self, call: CallId) -> bool {
+        self.replies.iter().filter_map(|(_, reply)| reply.merge.as_ref()).any(|state| state.published.contains(&call))
+    }
+}
+
+impl Handle {
+    /// Names the history that observations are compared with, for as long as the caller keeps it.
+    pub fn merge_with(&self, history: &Arc<dyn CallIndex>) {
+        *self.merger.history.lock() = Some(Arc::downgrade(history));
+    }
+
+    /// Starts merging this node's orphaned rows in the background, if it has any and is not doing so yet.
+    pub fn merge_observations(&self, cluster: Arc<dyn Cluster>) {
+        if self.observations_len() == 0 || !cluster.is_settled() {
+            return;
+        }
+        let (records, Ok(mut warned)) = (self.clone(), Arc::clone(&self.merger.round).try_lock_owned()) else { return };
+        supervise::spawn(async move {
+            let merged = supervise::catch_panic("cdr_takeover", records.merge_orphans(&*cluster)).await;
+            let (now, calls) = (supervise::now().mono, records.waiting_len());
+            if let Some(Err(why)) = merged
+                && calls > 0
+                && warned.is_none_or(|last| now.since(last) >= WARNING_INTERVAL)
+            {
+                *warned = Some(now);
+                tracing::warn!(calls, "cdr: CDRs from before a restart or fencing are delayed: {why}");
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        });
+    }
+
+    /// Adds and charges what is new in rows from CDR files. The `history` must [cover](CallIndex::covers) them.
+    ///
+    /// # Errors
+    /// Returns why some rows have to be imported again later.
+    pub async fn import(
+        &self,
+        cluster: &dyn Cluster,
+        history: Arc<dyn CallIndex>,
+        rows: Vec<Cdr>,
+    ) -> Result<(), String> {
+        let (_round, mut by_call) = (self.merger.round.lock().await, BTreeMap::<CallId, Vec<Finished>>::new());
+        for row in rows {
+            let Some(call) = CallId::parse(row.get(Column::CallId).as_bytes()) else {
+                tracing::warn!(id = row.id(), "cdr: an added CDR has no valid `call_id`; it is not loaded");
+                continue;
+            };
+            let mut found = Finished::of_columns(call, &row);
+            found.row.extension.is_exported = true;
+            by_call.entry(call).or_default().push(found);
+        }
+        for calls in Vec::from_iter(by_call.keys().copied()).chunks(CALLS_PER_QUERY) {
+            let claim = self.claim(cluster, calls).await?;
+            if !claim.has_history() {
+                return Err("a node needs an upgrade, or has the history switched off".to_owned());
+            }
+            let observed = Vec::from_iter(claim.calls.iter().filter_map(|call| by_call.remove_entry(call)));
+            let mut known = self.known_rows(cluster, &claim, &history, &observed).await?;
+            for (call, rows) in observed {
+                let added = self.additions(known.remove(&call).unwrap_or_default(), rows);
+                self.outbox.state().append(Batch::default(), &added).map_err(|error| error.to_string())?;
+            }
+        }
+        crate::apart(Arc::clone(&self.outbox), Outbox::force)
+            .await
+            .map_err(|it| it.to_string())?
+            .map_err(|it| it.to_string())?;
+        if by_call.is_empty() { Ok(()) } else { Err(format!("{} of their calls are not over yet", by_call.len())) }
+    }
+
+    async fn merge_orphans(&self, cluster: &dyn Cluster) -> Result<(), String> {
+        let calls = Vec::from_iter(self.outbox.state().orphans.keys().copied());
+        for calls in calls.chunks(CALLS_PER_QUERY) {
+            let claim = self.claim(cluster, calls).await?;
+            let observed =
+                Vec::from_iter(claim.calls.iter().map(|call| (*call, self.outbox.state().observations(*call))));
+            let (mut history, mut known) = (None, BTreeMap::new());
+            if claim.has_history() && !self.outbox.options.alone {
+                // The history starts after the call path, and stops before it.
+                let Some(running) = self.merger.history.lock().as_ref().and_then(Weak::upgrade) else { return Ok(()) };
+                known = self.known_rows(cluster, &claim, history.insert(running), &observed).await?;
+            }
+            for (call, rows) in observed {
+                // A removed node's replica may have added rows meanwhile.
+                if self.outbox.state().observations(call).len() != rows.len() {
+                    continue;
+                }
+                let known = known.remove(&call).unwrap_or_default();
+                let is_covered =
+                    |history: &Arc<dyn CallIndex>| rows.iter().all(|row| history.covers(&self.columns(row)));
+                let is_certain = known.iter().any(Cdr::is_final) || history.as_ref().is_some_and(is_covered);
+                let rows = if is_certain { rows } else { certainly_new(rows, claim.is_published(call)) };
+                let added = self.additions(known, rows);
+                self.outbox.state().replace_orphans(call, &added).map_err(|error| error.to_string())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The rows that the observations of one call add to its `known` ones.
+    fn additions(&self, mut known: Vec<Cdr>, observed: Vec<Finished>) -> Vec<Finished> {
+        let mut observed = Vec::from_iter(observed.into_iter().map(|found| (self.columns(&found), found)));
+        observed.sort_by_key(|(row, found)| {
+            (row.is_correction(), row.is_final().then(|| Reverse(cdr::rank(row))), found.row.attempt)
+        });
+        let mut added = Vec::new();
+        for (columns, found) in observed {
+            let lasting = |duration_ms| {
+                let row = Row { duration_ms, ended: Wall(found.row.answered?.0 + duration_ms), ..found.row.clone() };
+                Some(self.columns(&Finished { row, ..found.clone() }))
+            };
+            let new = cdr::merge(&known, &columns, lasting);
+            let result = new.as_ref().map_or("known", |row| if row.is_correction() { "corrected" } else { "added" });
+            metrics::counter!("tandem_cdr_observations_total", "result" => result).increment(1);
+            let Some(new) = new else { continue };
+            added.push(if new == columns { found } else { Finished::of_columns(found.row.call, &new) });
+            known.push(new);
+        }
+        added
+    }
+
+    fn columns(&self, found: &Finished) -> Cdr {
+        let options = &self.outbox.options;
+        Line::default().cdr(&Origin { node: (*options.node).into(), site: (*options.site).into() }, found)
+    }
+
+    /// Claims those of `calls` that are over on all nodes, and of which no other node has a truer observation.
+    async fn claim(&self, cluster: &dyn Cluster, calls: &[CallId]) -> Result<Claim<'_>, String> {
+        let mut claim = Claim { outbox: &self.outbox, calls: calls.to_vec(), replies: Vec::new() };
+        // The second round also finds a call that has moved to a node after that node's first reply.
+        for _ in 0..2 {
+            claim.replies = self.ask_all(cluster, &claim.calls).await?;
+            let (replies, mut free) = (&claim.replies, Vec::new());
+            for (index, call) in claim.calls.iter().enumerate() {
+                let rank = |(node, reply): &&(NodeId, TakeoverClaims)| {
+                    let rank = reply.merge.as_ref().and_then(|state| state.ranks.get(index)).copied().unwrap_or(0);
+                    (rank, rank == 0 && *node == cluster.me(), *node)
+                };
+                let is_busy = |reply: &TakeoverClaims| match &reply.merge {
+                    Some(state) => state.busy.contains(call),
+                    None => reply.taken.contains(call) || reply.undecided.contains(call),
+                };
+                if replies.iter().any(|(_, reply)| is_busy(reply)) {
+                    let is_continued = replies.iter().any(|(_, reply)| is_busy(reply) && reply.taken.contains(call));
+                    self.outbox
+                        .state()
+                        .orphans
+                        .get_mut(call)
+                        .into_iter()
+                        .flatten()
+                        .for_each(|it| it.is_continued = is_continued);
+                } else if replies.iter().max_by_key(rank).is_some_and(|(node, _)| *node == cluster.me()) {
+                    free.push(*call);
+                }
+            }
+            self.outbox.state().merging = free.iter().copied().collect();
+            claim.calls = free;
+            if claim.calls.is_empty() {
+                break;
+            }
+        }
+        Ok(claim)
+    }
+
+    /// All rows that the observed calls have, in any log or in the history.
+    async fn known_rows(
+        &self,
+        cluster: &dyn Cluster,
+        claim: &Claim<'_>,
+        history: &Arc<dyn CallIndex>,
+        observed: &[(CallId, Vec<Finished>)],
+    ) -> Result<BTreeMap<CallId, Vec<Cdr>>, String> {
+        let (deadline, mut known) = (supervise::now().mono + HISTORY_TIMEOUT, BTreeMap::<_, Vec<_>>::new());
+        if observed.is_empty() {
+            return Ok(known);
+        }
+        for (node, state) in claim.replies.iter().filter_map(|(node, reply)| Some((*node, reply.merge.as_ref()?))) {
+            let mut stored = state.stored;
+            while stored < Some(state.written) {
+                if supervise::now().mono >= deadline {
+                    return Err("the CDR history is behind".to_owned());
+                }
+                tokio::time::sleep(HISTORY_POLL_INTERVAL).await;
+                stored = self.ask(cluster, node, &[]).await?.merge.and_then(|state| state.stored);
+            }
+        }
+        let (history, rows) = (
+            Arc::clone(history),
+            Vec::from_iter(observed.iter().flat_map(|(_, rows)| rows).map(|row| self.columns(row))),
+        );
+        let found = supervise::on_own_thread("cdr_merge", move || history.rows_of_calls(&rows)).await;
+        for row in found.ok_or("the CDR history has failed")?.map_err(|error| error.to_string())? {
+            if let Some(call) = CallId::parse(row.get(Column::CallId).as_bytes()) {
+                known.entry(call).or_default().push(row);
+            }
+        }
+        Ok(known)
+    }
+
+    async fn ask_all(&self, cluster: &dyn Cluster, calls: &[CallId]) -> Result<Replies, String> {
+        let mut replies = Vec::new();
+        for node in self.other_members(cluster).into_iter().chain([cluster.me()]) {
+            replies.push((node, self.ask(cluster, node, calls).await?));
+        }
+        Ok(replies)
+    }
+
+    async fn ask(&self, cluster: &dyn Cluster, node: NodeId, calls: &[CallId]) -> Result<TakeoverClaims, String> {
+        if node == cluster.me() {
+            return Ok(self.own_claims(cluster, calls));
+        }
+        let query = Message::Where { calls: calls.to_vec() }.encode(cluster.encoding(node));
+        cluster.ask(node, query, QUERY_TIMEOUT).await.as_deref().and_then(wire::decode).ok_or_else(|| {
+            let name = cluster.replicated().member(node).map(|member| member.name.to_string()).unwrap_or_default();
+            format!("node {name} does not respond; if it is permanently lost, run `tandem cluster remove`")
+        })
+    }
+
+    fn other_members(&self, cluster: &dyn Cluster) -> Vec<NodeId> {
+        if self.outbox.options.alone { Vec::new() } else { others(cluster) }
+    }
+
+    /// This node's reply to another that is about to merge these calls.
+    pub(crate) fn claims(&self, cluster: &dyn Cluster, calls: &[CallId]) -> TakeoverClaims {
+        let merging = Vec::from_iter(calls.iter().copied().filter(|call| self.outbox.state().merging.contains(call)));
+        let mut claims = self.own_claims(cluster, calls);
+        claims.merge.iter_mut().for_each(|state| state.busy.extend(&merging));
+        claims
+    }
+
+    fn own_claims(&self, cluster: &dyn Cluster, calls: &[CallId]) -> TakeoverClaims {
+        let (replicated, mut merge) = (cluster.replicated(), MergeState::default());
+        let is_inheriting = self.outbox.state().kept.left(&replicated).iter().any(|(node, _)| !is_former(*node));
+        let may_find_rows = is_inheriting || !self.knows_its_past(self.other_members(cluster));
+        for call in calls.iter().copied() {
+            let (has_call, state) = (cluster.has_call(call), self.outbox.state());
+            let is_busy =
+                may_find_rows || has_call || state.is_open(call) || state.kept.is_undecided(&replicated, call);
+            merge.busy.extend(is_busy.then_some(call));
+            merge.published.extend(state.has_published(call).then_some(call));
+            let observations = state.observations(call);
+            drop(state);
+            merge.ranks.push(observations.iter().map(|row| cdr::rank(&self.columns(row))).max().unwrap_or(0));
+        }
+        // Last, so that it covers the rows of every call that was not busy.
+        merge.written = self.next_row();
+        merge.stored = self.outbox.state().history_cursor();
+        TakeoverClaims { merge: Some(merge), ..cluster.takeover_claims(calls) }
+    }
+}
+
+/// Those of a call's orphaned rows that cannot have been charged, judging only by what the members remember.
+fn certainly_new(mut rows: Vec<Finished>, is_published: bool) -> Vec<Finished> {
+    let Some(last) = rows.iter().map(|found| &found.row).max_by_key(|row| row.ended).cloned() else { return rows };
+    if Duration::from_millis(supervise::now().wall.0.saturating_sub(last.ended.0)) >= REMEMBERED {
+        metrics::counter!("tandem_cdr_observations_total", "result" => "too_old").increment(rows.len() as u64);
+        let (call, payer) = (last.call, last.deal.as_ref().map_or("", |deal| &deal.payer));
+        tracing::warn!(%call, payer, last.duration_ms, "cdr: a call from before a failure is older than the history; it is not charged");
+        rows.clear();
+    } else if is_published {
+        // A leg that a transfer has replaced here is in no later checkpoint.
+        rows.retain(|found| !found.row.is_final && found.row.answered.is_some() && found.row.ended < last.ended);
+    }
+    rows
+}

@@ -1,0 +1,231 @@
+//! Merges an observation, which is one node's row of a call that others may have seen too, into the call's CDRs.
+//!
+//! Rows are never changed. An observation adds a leg that has no row, or a correction if it knows better when a leg
+//! ended, or nothing. The earliest hangup by a party wins, and otherwise the longest proved duration.
+
+use crate::{Amount, Cdr, Charge, Column, Conversion, Terms};
+use serde_json::{Value, json};
+
+/// Two nodes see the same hangup at slightly different times. A difference up to this is not corrected.
+const TOLERANCE_MS: u64 = 1_000;
+/// The columns that make a row an attempt or a call. They are empty in a correction.
+const TRAFFIC: [Column; 14] = [
+    Column::Ringing,
+    Column::Answered,
+    Column::PddMs,
+    Column::SipCode,
+    Column::Q850,
+    Column::Mos,
+    Column::JitterMs,
+    Column::LossPercent,
+    Column::SilentSide,
+    Column::SilentMs,
+    Column::AudioFault,
+    Column::AudioDiagnosis,
+    Column::AudioLegs,
+    Column::Recording,
+];
+/// The amount, billed seconds and terms of the sell charge.
+const SELL: [Column; 3] = [Column::SellAmount, Column::BilledSeconds, Column::SellTerms];
+/// The same for the buy charge.
+const BUY: [Column; 3] = [Column::BuyAmount, Column::BuyBilledSeconds, Column::BuyTerms];
+
+/// How a row's node knew the end of its leg.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Evidence {
+    /// It saw a party hang up.
+    Hangup,
+    /// It ended the call itself. That proves nothing if the parties had moved to another node.
+    Decision,
+    /// The call lasted at least this long.
+    LowerBound,
+    None,
+}
+
+fn evidence(row: &Cdr) -> Evidence {
+    match row.get(Column::Reason) {
+        "ended_while_down" | "no media" | "process_died" => Evidence::LowerBound,
+        "ended elsewhere" => Evidence::None,
+        _ if row.get(Column::EndedBy) == "switch" => Evidence::Decision,
+        _ => Evidence::Hangup,
+    }
+}
+
+fn number(row: &Cdr, column: Column) -> u64 {
+    row.integer(column).unwrap_or(0)
+}
+
+fn duration_ms(row: &Cdr) -> u64 {
+    number(row, if row.is_correction() { Column::CorrectedDurationMs } else { Column::DurationMs })
+}
+
+/// How true an observation is; never 0. Merging the highest first makes it the final row, and spares corrections.
+#[must_use]
+pub fn rank(row: &Cdr) -> u64 {
+    let proved_ms = if evidence(row) == Evidence::None { 0 } else { duration_ms(row) };
+    let fields_and_bits = [
+        (row.is_answered().into(), 1),
+        (number(row, Column::Attempt), 8),
+        ((evidence(row) == Evidence::Hangup).into(), 1),
+        (proved_ms, 40),
+        (number(row, Column::Takeovers), 8),
+    ];
+    fields_and_bits.into_iter().fold(1, |rank, (value, bits)| rank << bits | value.min((1 << bits) - 1))
+}
+
+/// The row that `observed` adds to the `known` rows of its call, if any. `lasting` rates the observed leg for another
+/// duration in milliseconds, if its tariffs are at hand.
+pub fn merge(known: &[Cdr], observed: &Cdr, lasting: impl Fn(u64) -> Option<Cdr>) -> Option<Cdr> {
+    let shares = |row: &Cdr, column| row.get(column) == observed.get(column);
+    let has_dialog = !observed.get(Column::EgressCallId).is_empty();
+    // Masking removes the SIP Call-IDs.
+    let is_masked_leg = |row: &Cdr| {
+        row.get(Column::EgressCallId).is_empty() && shares(row, Column::Started) && shares(row, Column::EgressTrunk)
+    };
+    let of_leg = || known.iter().filter(|row| shares(row, Column::EgressCallId) || is_masked_leg(row));
+    if observed.is_correction() {
+        let is_new = !of_leg().any(|row| shares(row, Column::Corrects) && duration_ms(row) == duration_ms(observed));
+        return is_new.then(|| with_unique_id(known, observed.clone()));
+    }
+    if !observed.is_answered() {
+        let is_new = match (observed.is_final(), known.iter().any(Cdr::is_final)) {
+            (true, false) => true,
+            _ if has_dialog => of_leg().next().is_none(),
+            (is_final, _) => !is_final && !known.iter().any(|row| shares(row, Column::Id)),
+        };
+        return is_new.then(|| further_leg(known, observed));
+    }
+    if let Some(base) = of_leg().find(|row| shares(row, Column::Answered)) {
+        let is_repeated = duration_ms(base) == duration_ms(observed);
+        return (!is_repeated && is_truer(observed, latest(known, base))).then(|| correction(known, base, observed));
+    }
+    // A node that takes a ringing call over may find it answered. Each of the two has then timed a part of the leg.
+    let is_part = |row: &Cdr| has_dialog && row.is_answered() && !row.is_charge_only();
+    let Some(base) = of_leg().find(|row| is_part(row) && is_part(observed)) else {
+        return Some(further_leg(known, observed));
+    };
+    if of_leg().any(|row| shares(row, Column::Takeovers))
+        || matches!(evidence(observed), Evidence::None | Evidence::Decision)
+        || duration_ms(observed) <= TOLERANCE_MS
+    {
+        return None;
+    }
+    let whole = lasting(duration_ms(latest(known, base)) + duration_ms(observed))?;
+    let end = [Column::EndedBy, Column::Reason].map(|column| (column, latest(known, base).get(column)));
+    Some(correction(known, base, &whole.with(&end)))
+}
+
+fn is_truer(observed: &Cdr, billed: &Cdr) -> bool {
+    let is_shorter = duration_ms(observed) + TOLERANCE_MS < duration_ms(billed);
+    let is_longer = duration_ms(observed) > duration_ms(billed) + TOLERANCE_MS;
+    let is_estimate = matches!(evidence(billed), Evidence::LowerBound | Evidence::None);
+    match evidence(observed) {
+        Evidence::Hangup => is_shorter || is_longer && is_estimate,
+        Evidence::LowerBound => is_longer && is_estimate,
+        Evidence::Decision | Evidence::None => false,
+    }
+}
+
+/// A row and its corrections.
+fn versions<'r>(known: &'r [Cdr], base: &'r Cdr) -> impl Iterator<Item = &'r Cdr> {
+    std::iter::once(base).chain(known.iter().filter(|row| row.get(Column::Corrects) == base.id()))
+}
+
+fn latest<'r>(known: &'r [Cdr], base: &'r Cdr) -> &'r Cdr {
+    versions(known, base).max_by_key(|row| number(row, Column::Attempt)).unwrap_or(base)
+}
+
+fn with_unique_id(known: &[Cdr], row: Cdr) -> Cdr {
+    if known.iter().all(|other| other.id() != row.id()) {
+        return row;
+    }
+    let attempt = known.iter().map(|other| number(other, Column::Attempt)).max().unwrap_or(0).saturating_add(1);
+    row.with(&[
+        (Column::Id, &format!("{}-{attempt}", row.get(Column::CallId))),
+        (Column::Attempt, &attempt.to_string()),
+    ])
+}
+
+/// The row of a leg that has none. If another node has repeated the attempt, the customer pays for only one of them.
+fn further_leg(known: &[Cdr], observed: &Cdr) -> Cdr {
+    let mut changes = Vec::new();
+    if known.iter().any(Cdr::is_final) {
+        changes.push((Column::Final, "false"));
+        if !observed.is_answered() && evidence(observed) == Evidence::LowerBound {
+            changes.extend([
+                (Column::SipCode, "487"),
+                (Column::Q850, "16"),
+                (Column::Reason, "repeated after takeover"),
+            ]);
+        }
+    }
+    let is_repetition = |row: &Cdr| {
+        row.id() == observed.id() && row.is_answered() && duration_ms(row) >= duration_ms(observed).min(TOLERANCE_MS)
+    };
+    if observed.is_answered() && known.iter().any(is_repetition) {
+        let sold = [Column::SellRate, Column::SellAmount, Column::SellTerms, Column::Profit, Column::OtherCharges];
+        changes.extend(sold.map(|column| (column, "")));
+        changes.push((Column::Reason, "answer not used"));
+    }
+    with_unique_id(known, observed.with(&changes))
+}
+
+/// The row that brings the sums of `base` and its corrections to those of `truth`.
+fn correction(known: &[Cdr], base: &Cdr, truth: &Cdr) -> Cdr {
+    let (billed_ms, true_ms) = (duration_ms(latest(known, base)), duration_ms(truth));
+    let difference = |select: &dyn Fn(&Cdr) -> Option<Charge>| {
+        let billed: Vec<Charge> = versions(known, base).filter_map(select).collect();
+        difference(select(truth).filter(|_| !billed.is_empty()), &billed, [billed_ms, true_ms])
+    };
+    let mut changes = vec![
+        (Column::Final, "false".to_owned()),
+        (Column::Corrects, base.id().to_owned()),
+        (Column::CorrectedDurationMs, true_ms.to_string()),
+        (Column::DurationMs, true_ms.saturating_sub(billed_ms).to_string()),
+    ];
+    changes.extend(TRAFFIC.map(|column| (column, String::new())));
+    let observed = [Column::Node, Column::Site, Column::Ended, Column::EndedBy, Column::Reason, Column::Takeovers];
+    changes.extend(observed.map(|column| (column, truth.get(column).to_owned())));
+    for (columns, charge) in [(SELL, difference(&Cdr::sell_charge)), (BUY, difference(&Cdr::buy_charge))] {
+        let values =
+            charge.map(|it| [it.amount.to_string(), it.billed_seconds.to_string(), json!(it.terms).to_string()]);
+        changes.extend(columns.into_iter().zip(values.unwrap_or_default()));
+    }
+    let others: Vec<Value> = serde_json::from_str(base.get(Column::OtherCharges)).unwrap_or_default();
+    let corrected = |(index, mut element): (usize, Value)| {
+        let (charge, fields) =
+            (difference(&|row| row.other_charges().into_iter().nth(index))?, element.as_object_mut()?);
+        fields.insert("amount".to_owned(), json!(charge.amount.to_string()));
+        fields.insert("billed_seconds".to_owned(), json!(charge.billed_seconds));
+        fields.insert("terms".to_owned(), json!(charge.terms));
+        Some(element)
+    };
+    let others: Vec<Value> = others.into_iter().enumerate().filter_map(corrected).collect();
+    changes.push((Column::OtherCharges, if others.is_empty() { String::new() } else { json!(others).to_string() }));
+    let profit =
+        versions(known, base).fold(truth.amount(Column::Profit), |rest, row| Some(rest? - row.amount(Column::Profit)?));
+    changes.push((Column::Profit, profit.map(|profit| profit.to_string()).unwrap_or_default()));
+    with_unique_id(known, base.with(&Vec::from_iter(changes.iter().map(|(column, value)| (*column, value.as_str())))))
+}
+
+/// What a charge exceeds its `billed` parts by. It continues them, as the charge after a transfer does.
+fn difference(truth: Option<Charge>, billed: &[Charge], [billed_ms, true_ms]: [u64; 2]) -> Option<Charge> {
+    let mut rest = truth?;
+    let mut posted: Amount = rest.posted().0;
+    for part in billed {
+        (rest.amount, posted) = (rest.amount - part.amount, posted - part.posted().0);
+        rest.billed_seconds = rest.billed_seconds.saturating_sub(part.billed_seconds);
+    }
+    let terms = rest.terms.unwrap_or_default();
+    let unchanged_ms = u32::try_from(billed_ms.min(true_ms)).unwrap_or(u32::MAX);
+    rest.terms = Some(Terms {
+        posted: terms.posted.map(|conversion| Conversion { amount: posted.to_decimal(), ..conversion }),
+        earlier_ms: Some(terms.earlier_ms.unwrap_or(0).saturating_add(unchanged_ms)),
+        refunded_ms: billed_ms.checked_sub(true_ms),
+        ..terms
+    });
+    Some(rest)
+}
+
+#[cfg(test)]
+mod tests;

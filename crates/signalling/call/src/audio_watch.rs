@@ -1,0 +1,110 @@
+//! Follows a call's audio while its node may miss the call's end: without a lease the parties may move to another node,
+//! and without an uplink their BYE is lost. The billed time then stops with the audio.
+//!
+//! A party that only listens may send nothing, so a silent one is asked in its dialog. A 500 shows that another node has
+//! used a higher CSeq (RFC 3261 §12.2.2), and so has taken the party over.
+
+use crate::call::Call;
+use crate::context::{Context, Env};
+use crate::core::Core;
+use crate::core::transactions::Purpose;
+use crate::effect::SIDES;
+use crate::record::{ENDED_ELSEWHERE, ENDED_WHILE_DOWN, Record};
+use crate::records::answered::Connected;
+use crate::records::audio_presence::PROBE_INTERVAL;
+use crate::setup::caller_probe;
+use crate::takeover::ago;
+use primitives::clock::{Instant, Now};
+use std::time::Duration;
+
+/// The time without a packet after which a party's audio counts as interrupted.
+const INTERRUPTION: Duration = Duration::from_secs(1);
+/// A party's packet must be this recent to prove audio. After a stall, the relay reads old ones from its sockets.
+const PROOF_AGE: Duration = Duration::from_millis(400);
+
+impl Connected {
+    /// Ends the open rows at the last audio, with a reason that tells whether that is proved.
+    fn stop_rows(&self, core: &mut Core, env: &Env<'_>) {
+        let (now, is_proved) = self.audio_watch().map_or((env.now, false), |watch| (watch.last, watch.is_proved));
+        let reason = if is_proved { ENDED_WHILE_DOWN } else { ENDED_ELSEWHERE };
+        self.write_rows(core, &Env { now, ..*env }, reason, Record::Revise);
+    }
+}
+
+impl Call {
+    /// Handles the relay's report of how long each side has been `quiet`. Once the node `has_recovered`, the watch ends
+    /// as soon as both parties are present.
+    pub fn watch_audio(&mut self, cx: &Context<'_>, now: Now, quiet: [Option<Duration>; 2], has_recovered: bool) {
+        let (core, env) = (&mut self.core, &Env::new(cx, now));
+        let Some(call) = self.state.answered_mut().filter(|_| self.moving.is_none() && !core.has_run_dry) else {
+            return;
+        };
+        core.take_room();
+        let is_remote = |side| core.leg(side).is_some_and(|leg| !leg.gone && !leg.is_local() && !core.is_linked(side));
+        let (watch, quiet) =
+            (call.audio_watch_mut(), SIDES.map(|side| quiet[side.index()].filter(|_| is_remote(side))));
+        let absent = [0, 1].map(|at| {
+            quiet[at].map(|quiet| {
+                if now.mono < watch.listens_until[at] {
+                    Duration::ZERO
+                } else {
+                    quiet.min(now.mono.since(watch.listens_until[at]))
+                }
+            })
+        });
+        let longest = absent.into_iter().flatten().max();
+        let was_interrupted = watch.is_interrupted;
+        watch.is_interrupted = longest >= Some(if was_interrupted { PROOF_AGE } else { INTERRUPTION });
+        if !(was_interrupted && watch.is_interrupted) {
+            watch.last = ago(now, longest.unwrap_or_default());
+        }
+        watch.is_proved = longest.is_some_and(|longest| watch.is_proved || longest < PROOF_AGE);
+        // A plain relay that receives nothing also sends nothing, so it need not know where the parties are.
+        let is_idle = quiet.iter().all(|quiet| *quiet >= Some(INTERRUPTION)) && core.media.services.is_none();
+        let is_probing = core.tx.clients.iter().any(|it| it.purpose == Purpose::StillWaits && it.is_needed());
+        if watch.is_interrupted && (has_recovered || !is_idle) && !is_probing && now.mono >= watch.next_probe {
+            watch.next_probe = now.mono + PROBE_INTERVAL;
+            for side in SIDES.into_iter().filter(|side| absent[side.index()] >= Some(PROOF_AGE)) {
+                watch.probes[side.index()] = caller_probe::ask_in(core, env, side, 0);
+            }
+        }
+        let is_interrupted = watch.is_interrupted;
+        match (was_interrupted, is_interrupted) {
+            (false, true) => call.stop_rows(core, env),
+            (true, false) => call.write_rows(core, env, "", Record::Revise),
+            _ => {}
+        }
+        if has_recovered && !is_interrupted {
+            call.early_end.iter_mut().for_each(|end| end.audio = None);
+        }
+    }
+
+    /// Stops the billed time of a relayed call at the start of this node's stall, until its audio returns.
+    pub fn note_stall(&mut self, now: Now, began: Instant) {
+        let is_relayed = self.is_relayed();
+        if let Some(watch) = self.state.answered_mut().filter(|_| is_relayed).map(Connected::audio_watch_mut)
+            && !std::mem::replace(&mut watch.is_interrupted, true)
+        {
+            watch.last = ago(now, now.mono.since(began));
+        }
+    }
+
+    /// Whether the call needs further reports for [`Self::watch_audio`].
+    #[must_use]
+    pub fn watches_audio(&self) -> bool {
+        self.state.answered().and_then(Connected::audio_watch).is_some()
+    }
+
+    /// Whether a party has shown that another node has taken the call over.
+    #[must_use]
+    pub fn is_superseded(&self) -> bool {
+        self.state.answered().and_then(Connected::audio_watch).is_some_and(|watch| watch.is_superseded)
+    }
+
+    /// Ends the open rows of a call that this node is about to give up at its last audio.
+    pub fn stop_billing(&mut self, cx: &Context<'_>, now: Now) {
+        if let Some(call) = self.state.answered().filter(|_| self.moving.is_none() && !self.core.has_run_dry) {
+            call.stop_rows(&mut self.core, &Env::new(cx, now));
+        }
+    }
+}

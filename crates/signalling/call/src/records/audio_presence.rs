@@ -1,0 +1,45 @@
+//! When a watched call last had both parties, which is where its billed time stops. `crate::audio_watch` updates it.
+
+use crate::effect::{MediaSide, SIDES};
+use primitives::clock::{Instant, Now};
+use std::time::Duration;
+
+/// The interval for asking a silent party, and how long its response stands in for its audio.
+pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// What the relay has reported.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct AudioWatch {
+    /// When both parties were last present.
+    pub(crate) last: Now,
+    pub(crate) is_interrupted: bool,
+    pub(crate) is_proved: bool,
+    /// Another node has taken a party over.
+    pub(crate) is_superseded: bool,
+    pub(crate) next_probe: Instant,
+    /// The transaction of each side's probe.
+    pub(crate) probes: [Option<u32>; 2],
+    pub(crate) listens_until: [Instant; 2],
+}
+
+impl AudioWatch {
+    /// The end of the billed time, unless the audio returns.
+    pub(crate) fn interrupted_at(&self) -> Option<Now> {
+        self.is_interrupted.then_some(self.last)
+    }
+
+    /// The side that the transaction `client` probes.
+    pub(crate) fn probed_side(&self, client: u32) -> Option<MediaSide> {
+        SIDES.into_iter().find(|side| self.probes[side.index()] == Some(client))
+    }
+
+    /// Handles a probe's response other than 481.
+    pub(crate) fn on_response(&mut self, now: Instant, side: MediaSide, code: u16) {
+        match code {
+            500 => self.is_superseded = true,
+            // A proxy may respond for a party that is gone.
+            ..200 | 404 | 408 | 410 | 480 | 502..=504 => {}
+            _ => self.listens_until[side.index()] = now + PROBE_INTERVAL,
+        }
+    }
+}
