@@ -180,6 +180,8 @@ pub struct Call {
     /// What went wrong with the audio and where, in one sentence.
     #[prost(string, optional, tag = "41")]
     pub audio_diagnosis: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "42")]
+    pub departed_accounts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// One entry of a SIP trace: a message or a decision.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -372,6 +374,9 @@ pub struct EmergencyCallback {
     pub number: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub remaining_seconds: u32,
+    /// The caller that presented the number, as `user:NAME` or `trunk:NAME`.
+    #[prost(string, tag = "3")]
+    pub party: ::prost::alloc::string::String,
 }
 /// From one call to another that shares a bridge with it. Since protocol 16.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1036,6 +1041,9 @@ pub struct CallAction {
     pub reason: ::prost::alloc::string::String,
     #[prost(uint32, tag = "11")]
     pub sip_code: u32,
+    /// How long a transfer waits for an answer; 0 for the usual limit.
+    #[prost(uint32, tag = "12")]
+    pub ring_seconds: u32,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

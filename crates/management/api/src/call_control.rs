@@ -64,7 +64,8 @@ pub struct NewCallAction {
     /// For `collect`: the number of digits that completes it, from 1 to 32. Defaults to 1. `#` completes it earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_digits: Option<u32>,
-    /// For `collect`: the wait for each digit, from 1 to 60 seconds. Defaults to 5.
+    /// For `collect`: the wait for each digit, from 1 to 60 seconds. Defaults to 5. For `transfer`: the wait for an
+    /// answer, from 1 to 600 seconds. Without it, the target rings as for any other call.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_seconds: Option<u32>,
     /// For `transfer`: an E.164 number, `user:NAME`, or anything that the replaced party can dial.

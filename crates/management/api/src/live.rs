@@ -123,6 +123,10 @@ pub struct Call {
     /// The accounts that pay, including those that forwarded the call; only while the call is live.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub payers: Vec<String>,
+    /// Those of `ingress_account` and `egress_account` that have no party left in the live call, as after a transfer.
+    /// They can no longer see or control it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub departed_accounts: Vec<String>,
     /// Whether it is a live emergency call.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub emergency: bool,
@@ -199,11 +203,11 @@ impl Call {
         [&self.ingress_account, &self.egress_account].into_iter().any(|party| party.as_deref() == Some(account))
     }
 
-    /// The call as this account may see it; `None` if it is not involved. Fields are copied one by one, so that a new
+    /// The call as this account may see it; `None` if it has no party in it. Fields are copied one by one, so that a new
     /// one stays hidden until it is added here.
     #[must_use]
     pub fn seen_by(self, account: &str) -> Option<Self> {
-        if !self.involves(account) {
+        if !self.involves(account) || self.departed_accounts.iter().any(|departed| departed == account) {
             return None;
         }
         let Self { id, state, started, answered, seconds, codec, node, site, ended, sip_code, q850, ended_by, .. } =

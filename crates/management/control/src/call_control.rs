@@ -150,7 +150,7 @@ fn check_fields(asked: &NewCallAction) -> Result<(), Problem> {
     let (required, optional): (&str, &[&str]) = match asked.action {
         Kind::Play => ("announcement", &["party"]),
         Kind::Collect => ("", &["party", "announcement", "max_digits", "timeout_seconds"]),
-        Kind::Transfer => ("to", &["party"]),
+        Kind::Transfer => ("to", &["party", "timeout_seconds"]),
         Kind::Join | Kind::Listen => ("call", &[]),
         Kind::Hangup => ("", &[]),
     };
@@ -200,13 +200,19 @@ async fn checked(
         Kind::Listen => ActionKind::Listen,
         Kind::Hangup => ActionKind::Hangup,
     };
+    let is_transfer = kind == ActionKind::Transfer;
+    let timeout = asked
+        .timeout_seconds
+        .map(|seconds| bounded("timeout_seconds", seconds, if is_transfer { 600 } else { 60 }))
+        .transpose()?;
     let to = asked.to.as_deref().map(|to| target("to", to)).transpose()?;
     Ok(CallAction {
         kind: kind.into(),
         is_for_caller: asked.party.map(|party| party == CallParty::Caller),
         argument: to.or_else(|| asked.announcement.clone()).or_else(|| asked.call.clone()).unwrap_or_default(),
         max_digits: bounded("max_digits", asked.max_digits.unwrap_or(1), 32)?,
-        timeout_seconds: bounded("timeout_seconds", asked.timeout_seconds.unwrap_or(5), 60)?,
+        timeout_seconds: timeout.unwrap_or(5),
+        ring_seconds: timeout.filter(|_| is_transfer).unwrap_or(0),
         account: by.account.clone(),
         ..CallAction::default()
     })

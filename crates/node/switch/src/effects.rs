@@ -177,8 +177,8 @@ impl CallEffects {
             Effect::Delivered(delivery) => self.done(|| self.deliveries.remember(now.mono, delivery)),
             Effect::CheckDelivery(delivery) => self.check_delivery(me(slot, actor), now, delivery),
             Effect::Inquire { id, inquiry } => self.inquire(me(slot, actor), id, *inquiry),
-            Effect::ExpectCallback { number, period } => {
-                self.done(|| self.callbacks.expect(&self.outlet.cluster, now.mono, number, period))
+            Effect::ExpectCallback { caller, period } => {
+                self.done(|| self.callbacks.expect(&self.outlet.cluster, now.mono, caller, period))
             }
             Effect::Reserve { attempt, wants } => self.reserve(slot, me(slot, actor), attempt, &wants),
             Effect::AwaitReconnect(absent) => self.done(|| {

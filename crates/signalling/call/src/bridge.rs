@@ -70,7 +70,8 @@ pub(crate) fn stand_in(core: &mut Core, env: &Env<'_>, call: &Connected, side: M
     }
     let member = core.media.members().first()?.calls[1].to_string();
     let plan = Plan::of_bridge(Some(&remaining).filter(|account| !account.is_empty()), &member);
-    let requester = Some(Arc::new(Requester { side, caller, payer: None, origin: None, referred_by: None }));
+    let requester =
+        Some(Arc::new(Requester { side, caller, name: String::new(), payer: None, origin: None, referred_by: None }));
     Some(Route { requester, ..Route::new(plan.attempts, env.now.mono) })
 }
 
@@ -123,7 +124,7 @@ fn admit(
     request: &BridgeReport,
 ) -> Result<(), (u16, &'static str)> {
     let side = if request.join == ANY_PARTY { any_party(core, call, request) } else { named_party(core, request) }?;
-    call.filter(|_| is_stable(core) && core.join_action().is_none()).ok_or((491, "joined call is changing"))?;
+    call.filter(|_| can_admit(core) && core.join_action().is_none()).ok_or((491, "joined call is changing"))?;
     let is_full = core.media.members().len() >= MAX_MEMBERS || linked_calls::of(core).len() >= MAX_LINKED;
     if is_full || env.settings.engine_budget.is_spent() {
         return Err((486, "no capacity to mix"));
@@ -131,7 +132,11 @@ fn admit(
     let (member, maker) = (Member::new([core.id, from], side, request.clone(), env.now.mono), core.key_maker(env));
     core.media = core.media.clone().with_member(member, maker).ok_or((488, "joined call cannot be mixed"))?;
     core.media.move_to(&mut core.out, core.media.ports.clone());
-    core.reinvite = core.media.held_party().map(|side| TransferReinvite::news(side, env.now.mono));
+    core.reinvite = core
+        .media
+        .held_party()
+        .filter(|_| core.media.has_company())
+        .map(|side| TransferReinvite::news(side, env.now.mono));
     core.out.push_back(Effect::Checkpoint(Point::C4));
     Ok(())
 }
@@ -153,6 +158,12 @@ fn any_party(core: &Core, call: Option<&Connected>, request: &BridgeReport) -> R
     let call = call.ok_or(UNKNOWN)?;
     let own = SIDES.into_iter().find(|side| *call.account_at(core, *side) == *request.account);
     own.or(request.is_by_staff.then_some(MediaSide::B)).ok_or(UNKNOWN)
+}
+
+/// Like [`is_stable`]. The ringing of a menu or queue does not count while it has left the relay unchanged.
+fn can_admit(core: &Core) -> bool {
+    let is_ringing = core.is_program_dialling() && core.transfer.as_ref().is_some_and(|it| it.ports.is_none());
+    is_stable(core) || (is_ringing && !core.resources.is_anchoring() && !refer::is_busy(core))
 }
 
 /// Whether no transfer or negotiation is under way, so that the relay can be configured from the stored SDP.

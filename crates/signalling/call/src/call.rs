@@ -405,6 +405,9 @@ impl Call {
         {
             core.out.push_back(Effect::Checkpoint(Point::C4));
         }
+        if event.is_none() && matches!(self.state, State::Transferring(_)) && steps::action::overrides_dialling(core) {
+            return Some(Event::Timer);
+        }
         if event.is_some() || !is_ready || core.transfer.is_none() {
             return event;
         }

@@ -1,27 +1,40 @@
 //! The DIDs that recently placed an emergency call, and may now be called back by the emergency service.
 
 use primitives::clock::Instant;
-use schema::E164;
+use schema::{Destination, E164};
 use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
-/// The DIDs that expect a callback, each with the end of that period. Every node has all of them.
+/// The most parties that one callback rings in turn.
+const MAX_CALLERS: usize = 4;
+
+/// The origin of an emergency call.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, serde::Serialize, serde::Deserialize)]
+pub struct EmergencyCaller {
+    /// The DID that it presented.
+    pub number: E164,
+    /// `user:NAME` or `trunk:NAME`. Empty if a node of an earlier release has reported the DID.
+    #[serde(skip)]
+    pub party: String,
+}
+
+/// The callers that expect a callback, each with the end of that period. Every node has all of them.
 #[derive(Debug, Default)]
-pub struct Callbacks(RwLock<BTreeMap<E164, Instant>>);
+pub struct Callbacks(RwLock<BTreeMap<EmergencyCaller, Instant>>);
 
 impl Callbacks {
-    /// The most DIDs that expect a callback at once.
+    /// The most callers that expect a callback at once.
     pub const MOST: usize = 20_000;
 
-    /// Expects callbacks to these DIDs, each for at least the given time. Returns how many did not fit.
-    pub fn expect(&self, now: Instant, numbers: impl IntoIterator<Item = (E164, Duration)>) -> u64 {
+    /// Expects callbacks to these callers, each for at least the given time. Returns how many did not fit.
+    pub fn expect(&self, now: Instant, callers: impl IntoIterator<Item = (EmergencyCaller, Duration)>) -> u64 {
         let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, until| now < *until);
         let mut dropped = 0;
-        for (number, period) in numbers {
-            if all.len() < Self::MOST || all.contains_key(&number) {
-                let until = all.entry(number).or_insert(now);
+        for (caller, period) in callers {
+            if all.len() < Self::MOST || all.contains_key(&caller) {
+                let until = all.entry(caller).or_insert(now);
                 *until = (*until).max(now + period);
             } else {
                 dropped += 1;
@@ -30,14 +43,31 @@ impl Callbacks {
         dropped
     }
 
-    /// The DIDs that expect a callback, each with the time that is left.
+    /// The callers that expect a callback, each with the time that is left.
     #[must_use]
-    pub fn all(&self, now: Instant) -> Vec<(E164, Duration)> {
+    pub fn all(&self, now: Instant) -> Vec<(EmergencyCaller, Duration)> {
         let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        all.iter().filter(|(_, until)| now < **until).map(|(number, until)| (*number, until.since(now))).collect()
+        all.iter()
+            .filter(|(_, until)| now < **until)
+            .map(|(caller, until)| (caller.clone(), until.since(now)))
+            .collect()
     }
 
     pub(crate) fn expects(&self, now: Instant, number: E164) -> bool {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).get(&number).is_some_and(|until| now < *until)
+        !self.parties(now, number).is_empty()
+    }
+
+    /// The parties that have presented `number`, the latest first.
+    pub(crate) fn callers(&self, now: Instant, number: E164) -> Vec<Destination> {
+        let mut parties = self.parties(now, number);
+        parties.sort();
+        parties.iter().rev().filter_map(|(_, party)| party.parse().ok()).take(MAX_CALLERS).collect()
+    }
+
+    fn parties(&self, now: Instant, number: E164) -> Vec<(Instant, String)> {
+        let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let own =
+            all.range(EmergencyCaller { number, party: String::new() }..).take_while(|(it, _)| it.number == number);
+        own.filter(|(_, until)| now < **until).map(|(caller, until)| (*until, caller.party.clone())).collect()
     }
 }

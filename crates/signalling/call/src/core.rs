@@ -12,6 +12,7 @@ pub(crate) mod forwarded;
 pub(crate) mod large;
 pub(crate) mod leg;
 pub(crate) mod pairing;
+pub(crate) mod party;
 pub(crate) mod peer;
 pub(crate) mod pending;
 pub(crate) mod program;
@@ -238,6 +239,7 @@ impl Core {
                 .filter(|user| is_shown && user.bytes().all(|it| it.is_ascii_alphanumeric() || b"+-_.".contains(&it)));
             let at = contact.find(';').unwrap_or(contact.len() - 1);
             contact.insert_str(at, &format!(";party={}", user.as_deref().unwrap_or("anonymous")));
+            contact.insert_str(at, &party::Party::on(self, env, side.other()).link_parameters());
         }
         contact
     }
@@ -447,7 +449,10 @@ impl Core {
 
     /// The party on one side of an answered call.
     pub(crate) fn party(&self, side: MediaSide) -> Option<Source> {
-        let leg = self.paths.first()?.leg(side);
+        self.source_of(self.leg(side)?)
+    }
+
+    fn source_of(&self, leg: &Leg) -> Option<Source> {
         self.sender_of(leg).cloned().or_else(|| self.resources.acquired_target(leg.attempt).map(Source::at))
     }
 

@@ -54,8 +54,8 @@ pub enum Effect {
     },
     /// Add a DID that has placed an emergency call to the [`crate::Callbacks`] of all nodes.
     ExpectCallback {
-        /// The DID.
-        number: schema::E164,
+        /// The DID and its party.
+        caller: crate::callbacks::EmergencyCaller,
         /// For how long.
         period: Duration,
     },

@@ -52,7 +52,7 @@ mod transfer;
 
 pub use self::core::actions::MAX_ACTIONS;
 pub use call::Call;
-pub use callbacks::Callbacks;
+pub use callbacks::{Callbacks, EmergencyCaller};
 pub use context::{Context, Local, Locals};
 pub use edge::{Dependence, RemoteParty};
 pub use effect::Effect;

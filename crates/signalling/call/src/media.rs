@@ -358,7 +358,7 @@ impl Media {
     ) -> Result<Bytes, Error> {
         // In a bridge a hold concerns only its own leg. It continues if the offer only `repeats` the session.
         let own_hold = || Some(self.sent(to)?.live_audio()?.1.direction()).filter(|it| repeats && !it.sends());
-        let direction = self.members().first().map(|_| own_hold().unwrap_or(Direction::SendRecv));
+        let direction = self.has_company().then(|| own_hold().unwrap_or(Direction::SendRecv));
         let reordered = self.decodable_first(session);
         let session = reordered.as_ref().unwrap_or(session);
         let with_music = self.with_music(to.other(), session);

@@ -61,6 +61,8 @@ pub struct Summary {
     pub destination: Option<E164>,
     /// The accounts that pay for the current leg, including those that forwarded or transferred the call.
     pub payers: Vec<Arc<str>>,
+    /// Those of the ingress and egress account that have no party left in the call.
+    pub departed_accounts: Vec<Arc<str>>,
     /// Whether it is an emergency call or may be its callback.
     pub emergency: bool,
     /// The recording, once it has started.
@@ -105,6 +107,10 @@ impl Call {
             if crate::bridge::has_caller_left(core, call, &summary.ingress_account) {
                 (summary.ingress_account, summary.ingress_trunk, summary.ingress_user) = Default::default();
             }
+            let named = [&summary.ingress_account, &summary.egress_account].into_iter();
+            summary.departed_accounts =
+                named.filter(|it| !it.is_empty() && !call.has_party_of(core, it)).cloned().collect();
+            summary.departed_accounts.dedup();
         } else if let State::Calling(state) = &self.state
             && let Some(attempt) = state.dialling.attempts().min_by_key(|attempt| attempt.ringing.is_none())
         {

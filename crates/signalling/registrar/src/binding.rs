@@ -83,7 +83,14 @@ impl Binding {
             && contact.instance.is_some()
             && self.reg_id == contact.reg_id
             && self.instance.as_deref() == contact.instance;
-        let is_same_app = || self.push_address().is_some_and(|own| PushAddress::of(contact.uri) == Some(own));
+        // An app keeps its instance when its push token changes.
+        let is_same_instance = || {
+            contact.instance.is_some() && (self.instance.as_deref(), self.reg_id) == (contact.instance, contact.reg_id)
+        };
+        let is_same_app = || {
+            self.push_address()
+                .is_some_and(|own| PushAddress::of(contact.uri).is_some_and(|new| new == own || is_same_instance()))
+        };
         outbound || is_same_app() || same_uri(&self.contact, contact.uri)
     }
 

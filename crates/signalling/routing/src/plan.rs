@@ -131,6 +131,11 @@ pub struct Hints<'a> {
     pub route: &'a [String],
     /// The call may be a callback from an emergency service, so it reaches the dialled DID whatever blocks it.
     pub is_callback: bool,
+    /// The SIP users and trunks whose emergency calls presented the dialled number, the latest first.
+    pub emergency_callers: &'a [Destination],
+    /// The SIP user on whose behalf the origin dials, as in a transfer; empty for another kind of party. Groups and
+    /// queues skip it instead of the origin.
+    pub waiting_user: Option<&'a str>,
     /// The forwarding and mailboxes of SIP users do not apply, as for a text message.
     pub is_direct: bool,
     /// The index of the only gateway that a test call may use. Without one, it uses the trunk's registration.
@@ -343,6 +348,11 @@ pub struct Member {
     pub index: u32,
     /// How the group calls its members.
     pub ring: Ring,
+}
+
+impl Member {
+    /// The group of [`Hints::emergency_callers`]. No row can have this name.
+    const CALLBACK_GROUP: &str = "emergency:callback";
 }
 
 /// The leg to a menu or stream that has answered a call, from which the call can continue to another destination.

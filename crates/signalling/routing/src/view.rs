@@ -418,11 +418,12 @@ impl View {
     pub fn plan_onward(
         &self,
         caller: CallerId,
+        hints: Hints<'_>,
         query: &Query<'_>,
         answered: &crate::plan::Answered,
         to: &schema::Destination,
     ) -> Result<Plan, Refusal> {
-        crate::plan::onward(self, query, caller, answered, to)
+        crate::plan::onward(self, query, caller, hints, answered, to)
     }
 
     /// Screens and routes the outside number of an `attempt` again, after a lookup has found it `ported`. The payers

@@ -467,8 +467,8 @@ impl Node {
                     .flatten()
                     .map(|reply| Input::Replied { id, reply: reply.into() });
             }
-            Effect::ExpectCallback { number, period } => {
-                self.settings.callbacks.expect(now.mono, [(number, period)]);
+            Effect::ExpectCallback { caller, period } => {
+                self.settings.callbacks.expect(now.mono, [(caller, period)]);
             }
             Effect::StartRecording { accounts } => self.recordings.push(accounts),
             Effect::ActionEnded(_)

@@ -1,6 +1,7 @@
 //! `[[queue]]`: call queues. `[[room]]`: conference rooms.
 
 use super::menu::ONWARD;
+use super::user::USER_REFERENCE;
 use super::{Destination, Name, words};
 use crate::column::fields::Fields;
 use crate::column::syntax::{FLAG, NAME, PASSWORD, keyword, name_of, number, seconds};
@@ -29,9 +30,9 @@ table! {
         /// The account that owns the queue.
         account: Option<Name> = name_of("account").optional(),
         /// The SIP users that are logged in, up to 200.
-        agents: Vec<Name> = name_of("user").set().at_most(200, "split the queue"),
+        agents: Vec<Name> = USER_REFERENCE.set().at_most(200, "split the queue"),
         /// The agents that take no calls at present.
-        paused: Vec<Name> = name_of("user").set(),
+        paused: Vec<Name> = USER_REFERENCE.set(),
         /// Whether the agent that has been idle longest rings, or up to 20 free agents at once.
         ring: Distribution = keyword().or(Distribution::LongestIdle),
         /// How long an agent may ring.

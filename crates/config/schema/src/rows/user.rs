@@ -197,6 +197,9 @@ fn check(row: &User, fields: &Fields<'_, '_>) {
     check_digest(Some(&row.ha1), row.digest, fields);
 }
 
+/// A column that names a user.
+pub(super) const USER_REFERENCE: Syntax<Name> = name_of("user").read_by(user_name);
+
 /// A user's name, with or without a SIP domain.
 fn user_name(value: &Value<'_>) -> Read<Name> {
     let text = text(value)?;

@@ -389,6 +389,7 @@ impl Local {
             attempts: summary.attempts,
             destination: summary.destination.map(|number| number.to_string()),
             payers: summary.payers.iter().filter(|name| !name.is_empty()).map(ToString::to_string).collect(),
+            departed_accounts: summary.departed_accounts.iter().map(ToString::to_string).collect(),
             emergency: summary.emergency,
             recording: summary.recording.as_ref().map(|state| if state.is_paused { "paused" } else { "on" }.to_owned()),
             node: self.name.clone(),

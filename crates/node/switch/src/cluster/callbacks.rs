@@ -4,11 +4,11 @@
 //! loss of any node, and reaches a node that has restarted.
 
 use super::{Cluster, Wire};
-use ::call::Callbacks;
+use ::call::{Callbacks, EmergencyCaller};
 use mesh::Kind;
 use primitives::clock::Instant;
 use proto::EmergencyCallback;
-use schema::E164;
+
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,22 +20,22 @@ const INTERVAL: Duration = Duration::from_secs(5);
 
 /// DIDs, each with the seconds that are left.
 #[derive(Clone, Serialize, Deserialize)]
-struct Message(Vec<(E164, u32)>);
+struct Message(Vec<(EmergencyCaller, u32)>);
 
 impl Wire for Message {
     type Protobuf = proto::EmergencyCallbacks;
 
     fn into_protobuf(self) -> Self::Protobuf {
-        let callbacks = self
-            .0
-            .into_iter()
-            .map(|(number, remaining_seconds)| EmergencyCallback { number: number.to_string(), remaining_seconds });
+        let callbacks = self.0.into_iter().map(|(EmergencyCaller { number, party }, remaining_seconds)| {
+            EmergencyCallback { number: number.to_string(), party, remaining_seconds }
+        });
         proto::EmergencyCallbacks { callbacks: callbacks.collect() }
     }
 
     fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
-        let list =
-            message.callbacks.into_iter().map(|it| Some((it.number.parse::<E164>().ok()?, it.remaining_seconds)));
+        let list = message.callbacks.into_iter().map(|it| {
+            Some((EmergencyCaller { number: it.number.parse().ok()?, party: it.party }, it.remaining_seconds))
+        });
         list.collect::<Option<_>>().map(Self)
     }
 }
@@ -49,9 +49,9 @@ pub(crate) struct SharedCallbacks {
 
 impl SharedCallbacks {
     /// Adds a DID here and on the other nodes.
-    pub(crate) fn expect(&self, cluster: &Cluster, now: Instant, number: E164, period: Duration) {
-        count(self.list.expect(now, [(number, period)]));
-        send(cluster, &[(number, period)]);
+    pub(crate) fn expect(&self, cluster: &Cluster, now: Instant, caller: EmergencyCaller, period: Duration) {
+        count(self.list.expect(now, [(caller.clone(), period)]));
+        send(cluster, &[(caller, period)]);
     }
 
     /// Sends the whole list if that is due.
@@ -66,19 +66,19 @@ impl SharedCallbacks {
     /// Merges another node's list; `false` if it cannot be decoded.
     pub(super) fn receive(&self, message: &[u8]) -> bool {
         let Some(Message(list)) = Message::decode(message) else { return false };
-        let list = list.into_iter().map(|(number, seconds)| (number, Duration::from_secs(seconds.into())));
+        let list = list.into_iter().map(|(caller, seconds)| (caller, Duration::from_secs(seconds.into())));
         count(self.list.expect(supervise::now().mono, list));
         true
     }
 }
 
-fn send(cluster: &Cluster, list: &[(E164, Duration)]) {
+fn send(cluster: &Cluster, list: &[(EmergencyCaller, Duration)]) {
     if list.is_empty() {
         return;
     }
     // One second less makes up for the time in transit, so that nodes do not keep extending each other's periods.
     let seconds = |left: &Duration| u32::try_from(left.as_secs().saturating_sub(1)).unwrap_or(u32::MAX);
-    let message = Message(list.iter().map(|(number, left)| (*number, seconds(left))).collect());
+    let message = Message(list.iter().map(|(caller, left)| (caller.clone(), seconds(left))).collect());
     let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
     for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= PROTOCOL) {
         cluster.cast(peer.id, Kind::Callbacks, message.clone());

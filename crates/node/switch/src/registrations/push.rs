@@ -50,12 +50,15 @@ pub(super) fn services(registrar: &Registrar, aor: &str, request: &Message) -> R
 pub(crate) async fn wake(registrar: &Arc<Registrar>, push: &Push) -> Option<Hop> {
     let (address, aor) = (PushAddress::of(push.hop.uri.as_deref()?)?, user_aor(&push.user));
     let began = supervise::now().mono;
+    // The app may return with another push token.
+    let known = placed::bindings(registrar, &aor).await.into_iter().find(|(it, _)| it.push_address() == Some(address));
+    let instance = known.and_then(|(binding, _)| binding.instance);
     let registered = async {
         loop {
             sleep(POLL).await;
             for (mut binding, flow) in placed::bindings(registrar, &aor).await {
                 if let Some(flow) = flow.filter(|_| binding.refreshed_at >= began)
-                    && binding.push_address() == Some(address)
+                    && (binding.push_address() == Some(address) || instance.is_some() && binding.instance == instance)
                 {
                     binding.flow = flow;
                     return contacts::hop(&binding);

@@ -61,7 +61,12 @@ impl Core {
         let origins = parties.map(|party| party.map(Source::origin));
         let recording = Recording::of(origins, new.dids, is_emergency);
         let is_relayed = new.needs_relay || recording.is_some() || !media.bypasses();
-        let services = Services::between(env, by_side(side, origins), is_emergency).filter(|_| is_relayed);
+        let services = match &self.transfer {
+            Some(transfer) if transfer.transcodes => {
+                Some(Services::transcoding(env, by_side(side, origins), is_emergency))
+            }
+            _ => Services::between(env, by_side(side, origins), is_emergency).filter(|_| is_relayed),
+        };
         if unanswered.is_some() {
             media.set_services(services);
             media.security = None;

@@ -82,6 +82,8 @@ pub(crate) struct Transfer {
     pub(crate) subscription: Option<Subscription>,
     /// The new party is ringing, or has been.
     pub(crate) rings: bool,
+    /// The new party has rejected the remaining party's own codecs. Not checkpointed.
+    pub(crate) transcodes: bool,
     /// The relay's ports, if they have been changed or configured for the new party.
     pub(crate) ports: Option<Ports>,
     /// The new party's SDP, while the remaining party hears its early media.
@@ -90,7 +92,7 @@ pub(crate) struct Transfer {
 
 impl Transfer {
     pub(crate) fn new(by: MediaSide, refer: Option<Arc<Message>>, subscription: Option<Subscription>) -> Box<Self> {
-        Box::new(Self { by, refer, subscription, rings: false, ports: None, early: None })
+        Box::new(Self { by, refer, subscription, rings: false, transcodes: false, ports: None, early: None })
     }
 }
 

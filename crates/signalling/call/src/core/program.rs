@@ -37,6 +37,14 @@ impl Core {
         self.programs.as_mut()?[side.index()].as_mut()
     }
 
+    /// Whether the call's transfer is the dialling of a menu, queue or stream. It can be cancelled at any time, because
+    /// the program dials again from its position.
+    pub(crate) fn is_program_dialling(&self) -> bool {
+        self.transfer.as_ref().is_some_and(|it| it.refer.is_none() && self.program(it.by).is_some())
+            && !self.has_transfer_action()
+            && !self.has_emergency_service()
+    }
+
     /// Leaves the queue or room on `side`, if there is one. `agent` has taken the caller.
     pub(crate) fn end_visit(&mut self, side: MediaSide, agent: Option<&str>) {
         if let Some((visit, attempt)) = self.program_mut(side).and_then(|it| Some((it.visit.take()?, it.attempt))) {

@@ -13,6 +13,8 @@ pub(crate) struct Requester {
     pub(crate) side: MediaSide,
     /// The party as the caller of the new leg, which uses its routing plan, identity and account.
     pub(crate) caller: Caller,
+    /// The display name of the party that the new leg will meet, as written in From.
+    pub(crate) name: String,
     /// The ingress fields of the new leg's CDR rows; `None` for those of the call's own caller.
     pub(crate) payer: Option<Box<Payer>>,
     /// Set if a local party sends the call onward.

@@ -8,12 +8,14 @@ use crate::capabilities;
 use crate::context::Env;
 use crate::core::event::{Event, Incoming};
 use crate::core::leg::Leg;
+use crate::core::party::ConnectedIdentity;
 use crate::core::pending::TransferReinvite;
 use crate::core::transactions::Purpose;
 use crate::core::{Core, Request};
 use crate::dialog::glare::{glare, refuse_glare};
 use crate::dialog::{abandoned_invite, ack, digits, local, replaces, session_timers};
 use crate::effect::{Effect, MediaSide, Point};
+use crate::identity::asserted::asserted;
 use crate::message::body;
 use crate::message::topology_hiding::TopologyHiding;
 use bytes::Bytes;
@@ -64,8 +66,10 @@ pub(crate) fn request(core: &mut Core, env: &Env<'_>, incoming: &Incoming, refer
     let request = Request::new(env, token, Purpose::Bridge { server }, &body);
     let hiding = TopologyHiding::new(core, env, message, side.other()).with_refer_to(refer_to);
     let required = local::required(core, message);
+    let identity = identity_of_sender(core, env, incoming);
     core.request(env, side.other(), Request { path, max_forwards: forwards, content_type, ..request }, |builder| {
         hiding.copy_all(builder, message);
+        identity.iter().for_each(|it| it.write(builder, "calling"));
         for option in required {
             builder.add(Name::Require, option);
         }
@@ -73,6 +77,20 @@ pub(crate) fn request(core: &mut Core, env: &Env<'_>, incoming: &Incoming, refer
             builder.add(Name::RAck, rack);
         }
     });
+}
+
+/// The identity to add to an INVITE that names nobody, and may come from a new party: with Replaces, or over a link.
+fn identity_of_sender(
+    core: &Core,
+    env: &Env<'_>,
+    Incoming { side, message, .. }: &Incoming,
+) -> Option<ConnectedIdentity> {
+    let leg = match message.to_tag() {
+        None => &core.replacement.as_ref()?.leg,
+        Some(_) => core.leg(*side).filter(|_| core.is_linked(*side))?,
+    };
+    ConnectedIdentity::new(core, env, leg, side.other())
+        .filter(|_| message.method() == Method::Invite && asserted(message).is_empty())
 }
 
 /// Rewrites the SDP in a request from `side` for the other leg. Returns `None` if the request has no SDP.

@@ -4,12 +4,14 @@
 use crate::capabilities::{SUPPORTED, TRANSPARENT_OPTIONS};
 use crate::context::Env;
 use crate::core::event::Incoming;
+use crate::core::party::ConnectedIdentity;
 use crate::core::pending::Accepted;
 use crate::core::transactions::Purpose;
 use crate::core::{Core, Request, peer};
 use crate::dialog::session_timers::agree_session;
 use crate::dialog::{ack, digits, replaces};
 use crate::effect::{Effect, MediaSide, Point};
+use crate::identity::asserted::asserted;
 use crate::media::local_sdp;
 use crate::message::topology_hiding::TopologyHiding;
 use bytes::Bytes;
@@ -128,6 +130,11 @@ pub(crate) fn respond(
     let Some(mut reply) = core.reply_as(server, code, phrase, &tag) else { return };
     if is_new {
         reply.copy_ref(message, &[Name::RecordRoute]);
+        let identity = ConnectedIdentity::new(core, env, core.paths[path].leg(side.other()), side);
+        identity
+            .iter()
+            .filter(|_| passed.is_none_or(|it| asserted(it).is_empty()))
+            .for_each(|it| it.write(&mut reply, "called"));
     }
     match (passed, code) {
         (None, _) => {

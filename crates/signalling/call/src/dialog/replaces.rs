@@ -43,7 +43,8 @@ fn screen(core: &mut Core, env: &Env<'_>, message: &Arc<Message>, flow: &Flow) -
     let rung = ringing(core, &replaces);
     let side = rung.as_ref().map_or_else(|| find(core, &replaces, message, flow), |(side, _)| Ok(*side))?;
     let waits = core.invite.is_some() && rung.is_none();
-    let is_busy = if rung.is_some() { is_waiting(core) } else { core.transfer.is_some() };
+    let is_busy =
+        if rung.is_some() { is_waiting(core) } else { core.transfer.is_some() && !core.is_program_dialling() };
     if is_busy {
         return Err(491);
     }

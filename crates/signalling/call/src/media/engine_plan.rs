@@ -176,7 +176,7 @@ impl Media {
             is_listener: it.is_listener,
         };
         let (bridge, links) = (&services.bridge, Vec::from_iter(services.bridge.members.iter().map(link)));
-        let held = SIDES.into_iter().find(hears_music).filter(|_| links.is_empty());
+        let held = SIDES.into_iter().find(hears_music).filter(|_| links.iter().all(|link| link.is_listener));
         let warns = SIDES.into_iter().any(|to| bridge.cue(to) == Some(Cue::Warning));
         let plays = held.is_some() || services.has_local_party() || services.interrupts() || warns || !links.is_empty();
         let is_passive = !(plays || differ || converts || has_info || (has_two_clocks && services.recodes()));

@@ -171,7 +171,7 @@ impl Media {
     /// An offer or answer that holds the other party in both directions, changed so that it can receive our music.
     /// In a bridge the other party is not held at all.
     pub(super) fn with_music(&self, from: MediaSide, sdp: &Session) -> Option<Session> {
-        if !self.members().is_empty() {
+        if self.has_company() {
             return Some(resumed(sdp.clone()));
         }
         self.services.as_ref()?.profile(from).hold.as_ref().filter(|_| !self.bypasses())?;

@@ -117,6 +117,12 @@ impl Media {
         self.history(side).codec(self.received(side)?.live_audio()?.0)
     }
 
+    /// Whether transcoding is off, but would be possible for the party on `side`.
+    pub(crate) fn could_transcode(&self, side: MediaSide) -> bool {
+        let is_convertible = self.codec_of(side).is_some_and(|it| Codec::STANDARD.contains(&it) && it.is_available());
+        is_convertible && !self.bypasses() && self.services.as_ref().is_none_or(|services| !services.transcodes)
+    }
+
     /// Enables transcoding although no trunk asks for it, if the engine has the capacity.
     pub(crate) fn allow_transcoding(&mut self, env: &Env<'_>) {
         if let Some(services) = &mut self.services {

@@ -139,11 +139,20 @@ impl Services {
             || {
                 let wants = parties.iter().flatten().any(|party| party.transcodes());
                 let lacks_budget = wants && !is_emergency && env.settings.engine_budget.is_spent();
-                let profiles =
-                    parties.map(|party| party.map(|party| Profile::of(env, party, is_emergency)).unwrap_or_default());
-                Self { transcodes: wants && !lacks_budget, lacks_budget, ..Self::of(profiles) }
+                Self {
+                    transcodes: wants && !lacks_budget,
+                    lacks_budget,
+                    ..Self::transcoding(env, parties, is_emergency)
+                }
             },
         )
+    }
+
+    /// Like [`Self::between`], with transcoding even if neither party asks for it.
+    pub(crate) fn transcoding(env: &Env<'_>, parties: [Option<Origin<'_>>; 2], is_emergency: bool) -> Self {
+        let profiles =
+            parties.map(|party| party.map(|party| Profile::of(env, party, is_emergency)).unwrap_or_default());
+        Self { transcodes: true, ..Self::of(profiles) }
     }
 
     /// The services of parties with these settings, without transcoding.

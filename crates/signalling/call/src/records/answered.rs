@@ -4,7 +4,9 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::leg::{GUEST, Leg};
+use crate::core::party::Party;
 use crate::effect::{Direction, Effect, Event as Count, MediaSide};
+use crate::hop::LOCAL_FLOW;
 use crate::record::{CallDirection, EndedBy, Record, Row};
 use crate::records::audio_presence::AudioWatch;
 use crate::records::charging::{self, Callee, Ending};
@@ -81,11 +83,29 @@ impl Connected {
         local.map(|row| row.account.clone()).or_else(|| Some(core.party(side)?.account())).unwrap_or_default()
     }
 
+    /// Whether `account` has a party in the conversation now. The program that has placed a call by API counts as one.
+    pub(crate) fn has_party_of(&self, core: &Core, account: &str) -> bool {
+        let is_on = |side| match core.leg(side).filter(|leg| !leg.gone) {
+            Some(leg) if core.is_linked(side) => Party::of_link(leg).is_some_and(|party| party.is_of(account)),
+            leg => leg.is_some() && *self.account_at(core, side) == *account,
+        };
+        is_on(MediaSide::A)
+            || is_on(MediaSide::B)
+            || core.media.members().iter().any(|member| member.account == account)
+            || core.caller.as_ref().is_some_and(|it| it.flow == LOCAL_FLOW && *it.source.account() == *account)
+    }
+
     /// Starts the CDR row, the charges and the duration limit of an answered attempt. Unless this is the first answer,
     /// `former` is the call so far.
     pub(crate) fn open(core: &mut Core, env: &Env<'_>, attempt: &Try, former: Option<&Self>) -> Self {
         let former = former.map(|former| (former, attempt.side()));
         let mut call = Self::new(Callee::of(attempt), env.now.mono, env.now.mono + env.settings.max_call);
+        // After a pickup, the row names the user that answered.
+        if let Some((rung, picker)) =
+            call.callee.user.as_mut().zip(core.leg(attempt.side()).and_then(|leg| leg.guest.as_ref()?.user_name()))
+        {
+            *rung = picker;
+        }
         let leaving = former.and_then(|(former, side)| Some((former.callee_of(side)?, former.end_of(side, env))));
         call.callee.answer(core, env, attempt, leaving.as_ref().map(|(old, _)| *old));
         former.iter().for_each(|(former, _)| former.record_wait(core, env));

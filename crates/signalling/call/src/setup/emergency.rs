@@ -3,6 +3,7 @@
 
 mod default_did;
 
+use crate::callbacks::EmergencyCaller;
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
@@ -25,6 +26,7 @@ const SUPPLIED: &str = "caller-supplied";
 
 /// Where an emergency caller is, and how to call it back.
 struct CallerSite {
+    party: schema::Destination,
     location: Option<Location>,
     number: Option<E164>,
     /// `number` leads back to the caller, so calls to it may be callbacks.
@@ -54,7 +56,7 @@ impl CallerSite {
         let location = location.or(of_account);
         let callback = location.and_then(|location| location.callback);
         let expects_callback = callback.is_some() || number.is_some_and(|number| is_own(view, source, number));
-        Self { location: location.cloned(), number: callback.or(number), expects_callback }
+        Self { party: source.destination(), location: location.cloned(), number: callback.or(number), expects_callback }
     }
 
     /// Stores the site in `caller`, and expects a callback. `is_supplied` means that the INVITE has its own location.
@@ -72,7 +74,8 @@ impl CallerSite {
         present_callback(caller);
         if let Some(number) = self.number.filter(|_| self.expects_callback && plan.callback_minutes > 0) {
             let period = Duration::from_secs(60 * u64::from(plan.callback_minutes));
-            core.out.push_back(Effect::ExpectCallback { number, period });
+            let caller = EmergencyCaller { number, party: self.party.to_string() };
+            core.out.push_back(Effect::ExpectCallback { caller, period });
         }
     }
 }

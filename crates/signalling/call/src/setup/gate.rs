@@ -43,22 +43,36 @@ impl Core {
     }
 }
 
-/// Routes the call that `caller` dialled or requested by REFER.
+/// Routes the call that `caller` dialled.
 pub(crate) fn plan(env: &Env<'_>, caller: &Caller, seed: u64) -> Result<Plan, Refusal> {
-    plan_as(env, caller, seed, false)
+    plan_as(env, caller, seed, Hints::default())
+}
+
+/// Routes the leg that a transferor requests for the party with this [`Hints::waiting_user`].
+pub(crate) fn plan_transfer(
+    env: &Env<'_>,
+    transferor: &Caller,
+    waiting_user: &str,
+    seed: u64,
+) -> Result<Plan, Refusal> {
+    plan_as(env, transferor, seed, Hints { waiting_user: Some(waiting_user), ..Hints::default() })
 }
 
 /// Routes a text message, which is for the SIP user itself wherever its calls go.
 pub(crate) fn plan_text(env: &Env<'_>, sender: &Caller, seed: u64) -> Result<Plan, Refusal> {
-    plan_as(env, sender, seed, true)
+    plan_as(env, sender, seed, Hints { is_direct: true, ..Hints::default() })
 }
 
-fn plan_as(env: &Env<'_>, caller: &Caller, seed: u64, is_direct: bool) -> Result<Plan, Refusal> {
+fn plan_as(env: &Env<'_>, caller: &Caller, seed: u64, hints: Hints<'_>) -> Result<Plan, Refusal> {
     let shown = caller.identity.asserted.as_deref().or(caller.identity.from.as_deref()).unwrap_or("");
     let query = Query { caller: shown, ..query(env, caller.source.origin(), &caller.called, seed) };
     let route = caller.findings.as_ref().map_or(&[][..], |findings| &findings.route);
     let tested_gateway = env.settings.test_calls.gateway(&caller.call_id);
-    let hints = Hints { ported: caller.ported(), route, is_callback: caller.is_callback(), is_direct, tested_gateway };
+    let is_callback = caller.is_callback();
+    let called_back = is_callback.then(|| caller.called.parse().ok()).flatten();
+    let emergency_callers =
+        &called_back.map(|did| env.settings.callbacks.callers(env.now.mono, did)).unwrap_or_default();
+    let hints = Hints { ported: caller.ported(), route, is_callback, emergency_callers, tested_gateway, ..hints };
     let plan = |hints| env.view.plan_with(caller.identity.caller_id(), hints, &query);
     match plan(hints) {
         // A routing number without a route is ignored (RFC 4694 §5.1).

@@ -8,6 +8,7 @@ use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::effect::Effect;
 use crate::inquiry::{Inquiry, Push};
+use crate::setup::early_media;
 use routing::Target;
 use sip::push::PushAddress;
 
@@ -22,5 +23,10 @@ pub(super) fn wake(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Option<
     let inquiry = Inquiry::Push(Box::new(Push { user: user.clone(), hop: hop.clone(), call_id, caller }));
     attempt.client = core.number();
     core.out.push_back(Effect::Inquire { id: attempt.client, inquiry: Box::new(inquiry) });
+    // Waking takes seconds, and a caller that hears nothing hangs up.
+    if core.invite.is_some() && core.caller.as_ref().is_some_and(|caller| !caller.has_dialog) {
+        early_media::alert(core, env);
+        early_media::ring(core, env);
+    }
     Some(())
 }

@@ -106,13 +106,17 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Resul
 
 /// Sends the INVITE for a new leg of an answered call.
 fn originate(core: &mut Core, env: &Env<'_>, by: &Requester, attempt: &mut Try, body: &[u8]) -> Result<(), Failure> {
-    let (name, forwards) =
-        by.origin.as_ref().map_or(("", env.settings.max_forwards), |it| (&it.name, it.forwards as u8));
+    let (name, forwards) = (&*by.name, by.origin.as_ref().map_or(env.settings.max_forwards, |it| it.forwards as u8));
+    let mut caller = Cow::Borrowed(&by.caller);
+    // The policy has dropped the name with the number, which only colleagues get.
+    if transferred_number(&caller, attempt).is_some() {
+        caller.to_mut().identity.names = trunk::caller::Names::All;
+    }
     let details =
         CallerDetails { from: name, asserted: if by.caller.hidden { "" } else { name }, ..CallerDetails::default() };
     let (from, to) = (numbers::notation(env, &by.caller.source), notation_of(env, attempt));
     let content = Content { forwards, content_type: "application/sdp", body };
-    send(core, env, &by.caller, &details, attempt, &content, |builder, host| {
+    send(core, env, &caller, &details, attempt, &content, |builder, host| {
         let referred_by = by.referred_by.as_deref().and_then(NameAddr::parse);
         if let Some(referred_by) = referred_by.and_then(|by| at_host(&by, &AddressRewrite { host, from, to })) {
             builder.add(Name::ReferredBy, referred_by);
@@ -309,12 +313,16 @@ fn name_of<'a>(caller: &Caller, display: &'a str, notation: &Notation) -> Cow<'a
     if caller.identity.shows(&text) && !notation.is_nameless { name_before(display) } else { Cow::Borrowed("") }
 }
 
+/// The outside number of a transferred party, if the attempt goes to a colleague of the transferor.
+fn transferred_number<'a>(caller: &'a Caller, attempt: &Try) -> Option<&'a str> {
+    caller.identity.extension.as_deref().filter(|it| it.starts_with('+') && shown_to(caller, attempt) == Some(*it))
+}
+
 /// Writes the asserted identity headers. Withheld numbers go only to peers that honour Privacy (RFC 3325 §5).
 pub(crate) fn write_identity(builder: &mut Builder, to: &Addressing<'_>, details: &CallerDetails<'_>) {
     let Addressing { caller, attempt, host, notation } = to;
     let trusted = is_trusted(&attempt.callee());
-    let transferred =
-        caller.identity.extension.as_deref().filter(|it| it.starts_with('+') && shown_to(caller, attempt) == Some(*it));
+    let transferred = transferred_number(caller, attempt);
     if let Some(number) = transferred.or(caller.identity.asserted.as_deref()).filter(|_| trusted || !caller.hidden) {
         let name = name_of(caller, details.asserted, notation);
         let written = written_caller(attempt, number, notation);

@@ -14,7 +14,7 @@ use crate::setup::caller_probe::AckCheck;
 use crate::setup::direct_answer::DirectAnswer;
 use crate::setup::fork::{self, Answer};
 use crate::setup::{final_response, late_offer};
-use crate::state::join::{Party, join};
+use crate::state::join::{Entrant, join};
 use crate::state::{Clearing, State};
 use bytes::Bytes;
 use primitives::clock::Instant;
@@ -64,7 +64,7 @@ impl Answering {
         core.out.push_back(Effect::Event(Count::Answered { trunk, direction: Direction::Ingress }));
         core.out.push_back(Effect::Event(Count::SetupEnded { customer, result, rejected: None }));
         let invite = late.is_none().then_some(attempt.client);
-        let mut call = Box::new(join(core, env, Party { side: MediaSide::B, invite, attempt: Some(attempt) }, None));
+        let mut call = Box::new(join(core, env, Entrant { side: MediaSide::B, invite, attempt: Some(attempt) }, None));
         core.tx.answered(attempt.client);
         let has_left = replaces::has_caller_left(core);
         final_response::answer(core, env, answer.message.as_deref(), sdp, late);

@@ -11,7 +11,7 @@ use crate::record::{ENDED_WHILE_DOWN, EndedBy};
 use crate::records::answered::Connected;
 use crate::records::charging::{Callee, Ending};
 use crate::setup::caller_probe;
-use crate::state::join::{Party, join};
+use crate::state::join::{Entrant, join};
 use crate::state::{Clearing, State, Transferring};
 use crate::transfer::{passing, refer, refused, reinvite, transferor};
 use primitives::clock::Instant;
@@ -209,7 +209,7 @@ impl Connected {
         let Some(pending) = &core.replacement else { return State::Connected(self) };
         if pending.accepted.is_some() {
             let (party, leg) =
-                (Party { side: pending.side, invite: Some(pending.server), attempt: None }, pending.leg.clone());
+                (Entrant { side: pending.side, invite: Some(pending.server), attempt: None }, pending.leg.clone());
             *self = join(core, env, party, Some((&self, leg)));
         } else if replaces::pending_invite(core).is_none() {
             pending.former.iter().for_each(|former| core.media.revert(pending.side, former));

@@ -14,7 +14,7 @@ use crate::steps;
 use crate::transfer::progress;
 
 /// A party whose SDP the call's media has accepted.
-pub(super) struct Party<'a> {
+pub(super) struct Entrant<'a> {
     pub(super) side: MediaSide,
     /// The transaction of the INVITE to or from it; `None` while that must wait for the caller's SDP answer.
     pub(super) invite: Option<u32>,
@@ -24,8 +24,8 @@ pub(super) struct Party<'a> {
 
 /// Puts `party` into the call, and returns the call's new CDR state. Unless this is the first answer, `into` is the
 /// call so far, with the leg that replaces one of its own.
-pub(super) fn join(core: &mut Core, env: &Env<'_>, party: Party<'_>, into: Option<(&Connected, Leg)>) -> Connected {
-    let Party { side, invite, attempt } = party;
+pub(super) fn join(core: &mut Core, env: &Env<'_>, party: Entrant<'_>, into: Option<(&Connected, Leg)>) -> Connected {
+    let Entrant { side, invite, attempt } = party;
     let replacement = core.replacement.take_if(|pending| Some(pending.server) == invite);
     let (recording, accepted) = replacement.map_or((None, None), |pending| (pending.recording, pending.accepted));
     let (former, leg) = into.unzip();
@@ -50,7 +50,9 @@ pub(super) fn join(core: &mut Core, env: &Env<'_>, party: Party<'_>, into: Optio
     steps::action::on_new_party(core, env, side);
     steps::visit::on_new_party(core, side);
     steps::voicemail::on_new_party(core, env, side);
-    let agent = attempt.filter(|it| it.plan.calls_agent()).and_then(|it| it.callee().user_name());
+    let agent = attempt
+        .filter(|it| it.plan.calls_agent())
+        .and_then(|it| core.party(side)?.user_name().or_else(|| it.callee().user_name()));
     core.end_visit(side, agent.as_deref());
     match attempt.filter(|attempt| attempt.plan.target.is_local_party()) {
         Some(attempt) => steps::start(core, env, attempt),

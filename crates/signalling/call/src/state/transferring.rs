@@ -8,13 +8,15 @@ use crate::core::event::{Event, Incoming};
 use crate::core::leg::Leg;
 use crate::core::pending::{Subscription, Transfer, TransferReinvite};
 use crate::dialog::{abandoned_invite, local};
+use crate::effect::Point;
 use crate::effect::{Effect, Event as Count};
 use crate::media::Media;
+use crate::record::EndedBy;
 use crate::records::answered::Connected;
 use crate::records::charging::Ending;
 use crate::setup::dialling::{Dialling, Progress};
 use crate::state::State;
-use crate::state::join::{Party, join};
+use crate::state::join::{Entrant, join};
 use crate::steps::{self, Dialled, Outcome, Step, action};
 use crate::transfer::attended::{self, Link};
 use crate::transfer::onward::Onward;
@@ -22,8 +24,11 @@ use crate::transfer::refer;
 use crate::transfer::{blind, onward, progress, refused, reinvite};
 use bytes::Bytes;
 use primitives::clock::Instant;
+use schema::Referral;
 use sip::Message;
+use sip::Method;
 use sip::sdp::Error;
+use std::time::Duration;
 use transcoder::Codec;
 
 /// A call whose [`Core::transfer`] is in progress.
@@ -31,6 +36,8 @@ use transcoder::Codec;
 pub(crate) struct Transferring {
     pub(crate) call: Box<Connected>,
     target: NewParty,
+    /// When a transfer by API times out.
+    until: Option<Instant>,
 }
 
 #[derive(Clone, Debug)]
@@ -69,7 +76,8 @@ impl NewParty {
             _ => crate::bridge::stand_in(core, env, call, by).ok_or_else(no_target)?,
         };
         core.route = Some(Box::new(route));
-        core.out.push_back(Effect::Event(Count::Transferring));
+        let is_repeated = core.transfer.as_ref().is_some_and(|transfer| transfer.transcodes);
+        core.out.extend((!is_repeated).then_some(Effect::Event(Count::Transferring)));
         Dialling::begin(core, env).map(Box::new).map(Self::Dialled).ok_or_else(|| refused::because(404, "no route"))
     }
 }
@@ -86,7 +94,7 @@ impl Transferring {
             return State::Connected(call);
         }
         match accept(core, env, &call, request) {
-            Ok(target) => State::Transferring(Box::new(Self { call, target })),
+            Ok(target) => State::Transferring(Box::new(Self { call, target, until: None })),
             Err(why) => {
                 refused::reject(core, env, request, &why);
                 State::Connected(call)
@@ -97,7 +105,11 @@ impl Transferring {
     /// Begins the transfer that a local party has chosen, or that a takeover has interrupted.
     pub(crate) fn begin(call: Box<Connected>, core: &mut Core, env: &Env<'_>) -> State {
         match NewParty::call(core, env, &call) {
-            Ok(target) => State::Transferring(Box::new(Self { call, target })),
+            Ok(target) => {
+                let seconds = core.action().map(|(_, it)| it.ring_seconds).filter(|seconds| *seconds > 0);
+                let until = seconds.map(|seconds| env.now.mono + Duration::from_secs(seconds.into()));
+                State::Transferring(Box::new(Self { call, target, until }))
+            }
             Err(why) => refuse(call, core, env, &why),
         }
     }
@@ -113,11 +125,18 @@ impl Transferring {
             NewParty::Dialled(dialling) => dialling.poll_timeout(),
             NewParty::Linked(link) => Some(link.until),
         };
-        self.call.poll_timeout(core).into_iter().chain(own).min()
+        self.call.poll_timeout(core).into_iter().chain(own).chain(self.until).min()
     }
 
     pub(super) fn on_event(mut self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         let is_due = |at: Instant| matches!(event, Event::Timer) && at <= env.now.mono;
+        if self.until.take_if(|until| is_due(*until)).is_some() && self.attempts().all(|it| !it.flags.is_emergency) {
+            self.cancel(core, env, &Ending::new(480, 19, EndedBy::Switch, "no answer"));
+            return fail(self.call, core, env, 480);
+        }
+        if matches!(event, Event::Timer) && action::overrides_dialling(core) {
+            return State::Connected(self.suspend(core, env));
+        }
         match (&mut self.target, &event) {
             (NewParty::Dialled(dialling), _)
                 if dialling.awaits(&event) || dialling.poll_timeout().is_some_and(is_due) =>
@@ -133,11 +152,12 @@ impl Transferring {
                     }
                     0..200 => State::Transferring(Box::new(self)),
                     200..300 => {
-                        let party = Party { side: link.side, invite: Some(link.client), attempt: None };
+                        let party = Entrant { side: link.side, invite: Some(link.client), attempt: None };
                         let (leg, answer) = (attended::new_leg(core, env, link.client, message), message.sdp());
                         connect(core, env, &self.call, party, (leg, Some(link.media.clone()), answer), Some(message))
                             .unwrap_or_else(|_| refuse(self.call, core, env, &not_linked(488)))
                     }
+                    488 | 606 if turn_to_transcoding(core, env, Some(&link.media)) => State::Connected(self.call),
                     code => refuse(self.call, core, env, &not_linked(code)),
                 }
             }
@@ -148,16 +168,52 @@ impl Transferring {
                 abandoned_invite::give_up(core, env, link.client, None);
                 refuse(self.call, core, env, &not_linked(408))
             }
+            (_, Event::Request(Incoming { message, side, .. }))
+                if core.is_program_dialling()
+                    && (message.to_tag().is_none()
+                        || message.method() == Method::Refer && refer::policy(core, *side) != Referral::Refuse) =>
+            {
+                self.suspend(core, env).on_event(core, env, event)
+            }
             _ => self.pass(core, env, event),
         }
+    }
+
+    fn cancel(&self, core: &mut Core, env: &Env<'_>, ending: &Ending) {
+        if let NewParty::Dialled(dialling) = &self.target {
+            dialling.close(core, env, ending);
+            dialling.give_up(core, env, None);
+        }
+        // The next attempt may need the channel before the cancelled INVITE has ended.
+        self.attempts().for_each(|attempt| core.resources.release_egress(&mut core.out, attempt.number));
+        core.forget_paths(env);
+    }
+
+    /// Cancels the dialling of a menu or queue, because its caller is changing. It dials again once the call is ready.
+    fn suspend(self, core: &mut Core, env: &Env<'_>) -> Box<Connected> {
+        self.cancel(core, env, &Ending::cancelled());
+        core.route = None;
+        core.transfer.take().into_iter().for_each(|transfer| progress::restore_relay(core, env, *transfer));
+        reinvite::on_timer(core, env);
+        core.out.push_back(Effect::Checkpoint(Point::C4));
+        self.call
     }
 
     /// Passes an event to the established call. If that ends the call, the new leg ends too.
     fn pass(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         let (before, had_left) = (core.out.len(), self.call.left.is_some());
+        let offerer = if let Event::Request(request) = &event {
+            Some((request.side, core.media.codec_of(request.side)))
+        } else {
+            None
+        };
         let state = self.call.on_event(core, env, event);
         if let State::Connected(call) = state {
-            let state = Box::new(Self { call, target: self.target });
+            let state = Box::new(Self { call, target: self.target, until: self.until });
+            // The ringing party has been offered a codec that the caller may no longer have.
+            if offerer.is_some_and(|(side, codec)| core.is_program_dialling() && core.media.codec_of(side) != codec) {
+                return State::Connected(state.suspend(core, env));
+            }
             if let Some((side, _)) = state.call.left.filter(|_| !had_left) {
                 // The keys of the new party's early media come with its SDP.
                 if state.attempts().flat_map(|attempt| &attempt.media).any(|media| !media.offers_plain(side)) {
@@ -191,7 +247,7 @@ impl Transferring {
                 let (path, side) = (core.paths.swap_remove(answer.path), answer.attempt.side());
                 let new =
                     (Some(path.leg(side).clone()), answer.attempt.media.take(), answer.sdp.clone().or(path.early));
-                let party = Party { side, invite: Some(answer.attempt.client), attempt: Some(&answer.attempt) };
+                let party = Entrant { side, invite: Some(answer.attempt.client), attempt: Some(&answer.attempt) };
                 let progress = match connect(core, env, &self.call, party, new, answer.message.as_deref()) {
                     Ok(state) => return state,
                     Err(error) => dialling.reject(core, env, answer, error),
@@ -202,6 +258,11 @@ impl Transferring {
                 core.forget_paths(env);
                 core.resources.release_egress(&mut core.out, failed.attempt.number);
                 core.fail_attempt(env, &failed.attempt, &failed.ending);
+                if matches!(failed.failure.code(), 488 | 606)
+                    && turn_to_transcoding(core, env, failed.attempt.media.as_deref())
+                {
+                    return State::Connected(self.call);
+                }
                 return fail(self.call, core, env, failed.failure.reject().code);
             }
             (Progress::Pending | Progress::Answered(_), _) => {}
@@ -220,6 +281,16 @@ fn accept(core: &mut Core, env: &Env<'_>, call: &Connected, request: &Incoming) 
     refer::accept(core, env, server, side, &asked);
     progress::report(core, env, 100);
     Ok(target)
+}
+
+/// After the new party has rejected the `offered` media, lets the transfer begin again with the codecs that we can
+/// convert. The remaining party's last SDP often names only one of its own. Returns `false` if that would add none.
+fn turn_to_transcoding(core: &mut Core, env: &Env<'_>, offered: Option<&Media>) -> bool {
+    let has_budget = !env.settings.engine_budget.is_spent() || core.has_emergency_service();
+    let Some(transfer) = core.transfer.as_mut().filter(|it| has_budget && !it.transcodes) else { return false };
+    transfer.transcodes = offered.is_some_and(|media| media.could_transcode(transfer.by.other()));
+    core.route = None;
+    transfer.transcodes
 }
 
 fn not_linked(code: u16) -> Ending {
@@ -266,7 +337,7 @@ fn connect(
     core: &mut Core,
     env: &Env<'_>,
     call: &Connected,
-    party: Party<'_>,
+    party: Entrant<'_>,
     (leg, media, sdp): (Option<Leg>, Option<Box<Media>>, Option<Bytes>),
     response: Option<&Message>,
 ) -> Result<State, Error> {

@@ -118,9 +118,7 @@ pub(super) fn advance(core: &mut Core, env: &Env<'_>, call: &Connected) -> Optio
     if core.is_placed() && core.trunk_at(MediaSide::B).is_some_and(|trunk| trunk.voicemail().is_some()) {
         return Some(Event::Hangup { reason: "party is not a person" });
     }
-    // A placed call that has reached a menu or a queue waits for a person.
-    let has_party = core.paths[0].legs.iter().any(|leg| !leg.is_local());
-    let can_start = has_party && core.transfer.is_none() && core.media.open_offer().is_none();
+    let can_start = has_ready_party(core) && core.transfer.is_none();
     let is_idle = core.is_placed() && !core.media.has_company() && !core.has_emergency_service();
     let actions = core.actions.as_mut()?;
     if let Some(action) = actions.pending().filter(|_| can_start).cloned() {
@@ -140,6 +138,19 @@ pub(super) fn advance(core: &mut Core, env: &Env<'_>, call: &Connected) -> Optio
         return Some(Event::Hangup { reason: "bridge ended" });
     }
     (actions.until? <= env.now.mono).then_some(Event::Hangup { reason: "no further action" })
+}
+
+/// Whether the next action is a transfer or hangup that only the dialling of a menu or queue keeps from starting.
+pub(crate) fn overrides_dialling(core: &mut Core) -> bool {
+    let next = core.actions.as_mut().and_then(|actions| actions.pending()).map(|action| action.kind());
+    matches!(next, Some(ActionKind::Transfer | ActionKind::Hangup))
+        && core.is_program_dialling()
+        && has_ready_party(core)
+}
+
+/// A placed call that has reached a menu or a queue waits for a person.
+fn has_ready_party(core: &Core) -> bool {
+    core.paths[0].legs.iter().any(|leg| !leg.is_local()) && core.media.open_offer().is_none()
 }
 
 /// Fails with the reason for the action's result.

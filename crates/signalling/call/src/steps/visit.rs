@@ -6,13 +6,14 @@ use super::{Dialled, Outcome, Step, begin, menu};
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
+use crate::core::party::Party;
 use crate::core::visit::Visit;
 use crate::effect::{Effect, MediaSide, Point, SIDES};
 use crate::record::{QUEUE_FULL, QUEUE_TIMEOUT};
 use crate::records::answered::Connected;
 use crate::records::charging::Callee;
 use crate::stored::{StoredVisit, VisitPhase as Phase};
-use crate::transfer::{blind, onward};
+use crate::transfer::onward;
 use primitives::clock::Instant;
 use proto::{RoomAction, VisitRefusal, VisitReport, VisitVerdict};
 use schema::{Name, Queue, Room, Trunk};
@@ -222,9 +223,7 @@ fn caller_id(core: &Core, env: &Env<'_>, side: MediaSide, venue: &Callee) -> Opt
     if core.paths.first()?.leg(side.other()).attempt < venue.attempt {
         return (!core.program(side)?.origin.is_hidden).then(|| venue.caller_out.to_string());
     }
-    // The caller has been replaced. The other call of an attended transfer has applied its party's privacy.
-    let is_shown = core.party(side.other()).is_none_or(|party| *party.account() == *venue.account);
-    blind::number_of(core, env, side.other()).filter(|_| is_shown)
+    Party::on(core, env, side.other()).shown_to(&venue.account).map(str::to_owned)
 }
 
 /// A party that replaces a participant on `side` inherits its place, but has not entered the moderator's PIN.

@@ -4,11 +4,11 @@ use super::{Outcome, Step};
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
+use crate::core::party::Party;
 use crate::effect::voicemail::{Action, Pin, Reply, Request, Take};
 use crate::effect::{Effect, MediaSide, Point};
 use crate::media::MailboxSession;
 use crate::stored::{MailboxPhase as Phase, StoredMailbox as Position};
-use crate::transfer::blind;
 use primitives::clock::Wall;
 use schema::{Name, Trunk, Voicemail};
 use transcoder::Digit;
@@ -34,7 +34,7 @@ pub(super) fn enter(core: &mut Core, attempt: &Try) {
     let is_owner = attempt.requester.is_none()
         && *attempt.plan.called == *Trunk::VOICEMAIL_NUMBER
         && caller.source.user_name().as_deref() == Some(user);
-    let is_withheld = caller.hidden || attempt.payer().is_some_and(|payer| payer.hidden);
+    let is_withheld = attempt.payer().unwrap_or(caller).hidden;
     let shown = attempt.caller_out.chars().filter(|sign| !is_withheld && !sign.is_control());
     let at =
         Position { user: user.to_owned(), is_owner, caller: shown.take(MAX_CALLER).collect(), ..Position::default() };
@@ -44,10 +44,10 @@ pub(super) fn enter(core: &mut Core, attempt: &Try) {
 /// Restarts a mailbox for a party that has replaced its caller on `side`, and inherits neither access nor caller ID.
 pub(crate) fn on_new_party(core: &mut Core, env: &Env<'_>, side: MediaSide) {
     let Some(user) = core.trunk_at(side.other()).and_then(|trunk| trunk.voicemail()).map(str::to_owned) else { return };
-    // The other call of an attended transfer has applied its party's privacy.
+
     let owner = env.view.user(&user).and_then(|row| row.account.as_deref());
-    let is_shown = core.party(side).is_none_or(|party| Some(&*party.account()) == owner);
-    let number = blind::number_of(core, env, side).filter(|it| is_shown && it != "anonymous").unwrap_or_default();
+    let party = Party::on(core, env, side);
+    let number = party.shown_to(owner.unwrap_or_default()).unwrap_or_default();
     let caller = number.chars().filter(|sign| !sign.is_control()).take(MAX_CALLER).collect();
     let session = core.media.mailbox_mut(side.other());
     (session.at, session.sound) = (Position { user, caller, ..Position::default() }, None);

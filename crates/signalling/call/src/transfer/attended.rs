@@ -65,7 +65,7 @@ fn invite(core: &mut Core, env: &Env<'_>, by: MediaSide, other: CallId, asked: &
         .header(Name::To, format_args!("<sip:{to}@{here}>"))
         .header(Name::CallId, format_args!("{seed:016x}"))
         .header(Name::CSeq, "1 INVITE")
-        .header(Name::Contact, core.contact_as(env, &flow, false, None))
+        .header(Name::Contact, core.contact(env, &flow, by))
         .header(Name::Allow, crate::capabilities::ALLOW)
         .header(Name::Supported, crate::capabilities::SUPPORTED)
         .header(Name::Replaces, asked.replaces.as_deref().unwrap_or(""));

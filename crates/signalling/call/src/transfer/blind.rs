@@ -4,14 +4,13 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Route;
 use crate::core::caller::Caller;
-use crate::core::leg::Leg;
+use crate::core::party::{Party, called_number};
 use crate::core::requester::{Payer, Requester};
 use crate::effect::{MediaSide, SIDES};
 use crate::identity::numbers;
 use crate::setup::{emergency, gate};
 use routing::Refusal;
 use std::sync::Arc;
-use trunk::caller::Presented;
 
 /// Routes the new leg as a call by the [`transferor`] on `by`, so that it can transfer only to numbers that it may call.
 pub(crate) fn plan(
@@ -21,7 +20,8 @@ pub(crate) fn plan(
     mut caller: Caller,
     referred_by: Option<Box<str>>,
 ) -> Result<Route, Refusal> {
-    let plan = gate::plan(env, &caller, core.rng.next())?;
+    let Party { user, name, .. } = Party::on(core, env, by.other());
+    let plan = gate::plan_transfer(env, &caller, &user, core.rng.next())?;
     caller.lrn = plan.lrn.map_or_else(Arc::default, |lrn| lrn.to_string().into());
     let payer = Some(payer(&caller));
     caller.emergency = plan.emergency;
@@ -29,7 +29,7 @@ pub(crate) fn plan(
         let known_as = SIDES.map(|side| number_of(core, env, side));
         emergency::prepare_transfer(core, env, &plan, &mut caller, by, &known_as);
     }
-    let requester = Some(Arc::new(Requester { side: by, caller, payer, origin: None, referred_by }));
+    let requester = Some(Arc::new(Requester { side: by, caller, payer, name, origin: None, referred_by }));
     Ok(Route { requester, ..Route::new(plan.attempts, env.now.mono) })
 }
 
@@ -45,19 +45,20 @@ pub(crate) fn transferor(core: &Core, env: &Env<'_>, by: MediaSide, target: &str
     let source = core.party(by)?;
     let caller = core.caller.as_ref()?;
     let stays = core.paths.first()?.leg(by.other());
-    let hidden = (stays.attempt == 0 || stays.is_local()) && caller.hidden;
+    let mut party = Party::on(core, env, by.other());
+    if stays.is_local() && caller.hidden {
+        party = Party::withheld();
+    }
     // A trunk rule may have left no number in To.
-    let shown = number_of(core, env, by.other()).unwrap_or_default();
-    let party = core.party(by.other());
-    let notation = party.as_ref().map(|party| numbers::notation(env, party)).unwrap_or_default();
-    let presented = Presented { from: &shown, asserted: None, privacy: hidden, notation };
-    let mut identity = trunk::caller::of_origin(env.view, source.origin(), &presented);
-    // The transferor's colleagues see the remaining party's number, whatever the transferor may present outside.
-    let number = match party.filter(|_| stays.attempt == 0) {
-        Some(party) => trunk::caller::of_origin(env.view, party.origin(), &presented).from,
-        None => trunk::translate::shown(&shown, &presented.notation),
-    };
-    identity.extension = number.filter(|number| !hidden && number.starts_with('+')).map(Box::from);
+    let mut shown = number_of(core, env, by.other()).unwrap_or_default();
+    let notation = core.party(by.other()).map(|party| numbers::notation(env, &party)).unwrap_or_default();
+    // The dialog of a phone has its login, and that of a linked call may name a party that has left.
+    let public = party.number_for(&source.account());
+    if core.is_linked(by.other()) {
+        public.unwrap_or_default().clone_into(&mut shown);
+    }
+    let presented = public.filter(|_| !party.user.is_empty()).unwrap_or(&shown);
+    let (identity, hidden) = (party.caller_id(env, &source, presented, notation), party.is_withheld);
     Some(Caller {
         called: gate::target(env, &source, target).unwrap_or_default().into(),
         source,
@@ -83,14 +84,4 @@ pub(crate) fn number_of(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<S
     // A bridge has no number of its own.
     let is_caller = leg.attempt == 0 || core.trunk_at(side).is_some_and(|it| *it.name == *schema::Trunk::BRIDGE);
     if is_caller { Some(core.caller.as_ref()?.caller_in.to_string()) } else { called_number(core, env, leg) }
-}
-
-/// A called party's number, converted back from the notation in its dialog's remote address.
-fn called_number(core: &Core, env: &Env<'_>, leg: &Leg) -> Option<String> {
-    let to = sip::addr::NameAddr::parse(leg.dialog.remote())?;
-    let number = to.parsed_uri()?.number()?;
-    let target = core.resources.acquired_target(leg.attempt);
-    let prefix = target.and_then(|target| Some(&*target.trunk()?.egress.as_ref()?.tech_prefix)).unwrap_or("");
-    let notation = target.map(|target| env.view.notation(target.as_origin())).unwrap_or_default();
-    Some(trunk::translate::sent(&number, prefix, &notation))
 }

@@ -7,6 +7,7 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::{Route, Try};
 use crate::core::caller::Caller;
+use crate::core::party::Party;
 use crate::core::program::{Origin, Program};
 use crate::core::requester::Requester;
 use crate::effect::MediaSide;
@@ -14,6 +15,7 @@ use crate::identity::asserted::CallerDetails;
 use crate::records::answered::Connected;
 use crate::setup::{gate, lookups};
 use routing::Refusal;
+use routing::plan::Hints;
 use schema::{Destination, Name, Queue};
 use sip::Message;
 use std::sync::Arc;
@@ -24,10 +26,11 @@ use trunk::caller::Names;
 pub(crate) fn program(core: &Core, env: &Env<'_>, attempt: &Try) -> Option<Program> {
     let (caller, invite) = (core.caller.as_deref()?, core.invite.as_deref());
     let party = attempt.payer().unwrap_or(caller);
-    let received = invite.map_or("", |invite| CallerDetails::of(invite).from);
+    let transferred = attempt.requester.as_ref().map_or("", |requester| &requester.name);
+    let received = invite.map_or(transferred, |invite| CallerDetails::of(invite).from);
     let forwards = invite.and_then(Message::max_forwards).map(|forwards| forwards.saturating_sub(1));
-    // An earlier program that sent the call here has the same origin.
-    let origin = attempt.requester.as_ref().and_then(|requester| requester.origin.clone()).unwrap_or_else(|| Origin {
+    let earlier = attempt.requester.as_ref().and_then(|requester| requester.origin.as_ref());
+    let origin = Origin {
         source: party.source.name().to_string(),
         is_user: party.source.trunk().is_none(),
         from: party.identity.from.clone(),
@@ -36,11 +39,13 @@ pub(crate) fn program(core: &Core, env: &Env<'_>, attempt: &Try) -> Option<Progr
         privacy: party.identity.privacy,
         shows_all_names: (party.identity.names != Names::None).then_some(party.identity.names == Names::All),
         is_hidden: party.hidden,
-        is_late_offer: caller.is_late_offer || core.paths[0].leg(attempt.side().other()).attempt != 0,
+        is_late_offer: earlier.is_some_and(|it| it.is_late_offer)
+            || caller.is_late_offer
+            || core.paths[0].leg(attempt.side().other()).attempt != 0,
         name: lookups::display_name(party).as_deref().unwrap_or(received).into(),
-        forwards: forwards.unwrap_or(env.settings.max_forwards).into(),
-        menus: 0,
-    });
+        forwards: earlier.map_or(forwards.unwrap_or(env.settings.max_forwards).into(), |it| it.forwards),
+        menus: earlier.map_or(0, |it| it.menus),
+    };
     let (source, answered) = (party.source.clone(), attempt.plan.answered(&party.source.account())?);
     Some(Program {
         attempt: attempt.number,
@@ -76,20 +81,34 @@ pub(crate) fn plan(
     to: Onward<'_>,
 ) -> Result<Route, Refusal> {
     let seed = core.rng.next();
-    let Program { source, origin, answered, .. } = core.program(by).ok_or(Refusal::NoRoute)?;
+    let Program { source, origin, answered, attempt, .. } = core.program(by).ok_or(Refusal::NoRoute)?;
+    let party = Party::on(core, env, by.other());
     let Origin { from, asserted, extension, privacy, shows_all_names, .. } = origin.clone();
     let names = shows_all_names.map_or(Names::None, |all| if all { Names::All } else { Names::WithoutNumbers });
-    let identity = Identity { from, asserted, privacy, names, extension: extension.map(Box::from) };
+    let (identity, hidden, name) = if core.leg(by.other()).is_some_and(|leg| leg.attempt > *attempt) {
+        // The party that called the program has been replaced, and now only pays.
+        let number = party.number_for(&source.account()).unwrap_or_default();
+        (party.caller_id(env, source, number, Default::default()), party.is_withheld, party.name.clone())
+    } else {
+        (
+            Identity { from, asserted, privacy, names, extension: extension.map(Box::from) },
+            origin.is_hidden,
+            origin.name.clone(),
+        )
+    };
+    let hints = Hints { waiting_user: Some(&party.user), ..Hints::default() };
     let did = answered.number.to_string();
     let query = gate::query(env, source.origin(), &did, seed);
     let plan = match to {
-        Onward::Destination(to) => env.view.plan_onward(identity.caller_id(), &query, answered, to)?,
-        Onward::Agents(queue, agents) => env.view.plan_agents(identity.caller_id(), &query, answered, queue, agents)?,
+        Onward::Destination(to) => env.view.plan_onward(identity.caller_id(), hints, &query, answered, to)?,
+        Onward::Agents(queue, agents) => {
+            env.view.plan_agents(identity.caller_id(), hints, &query, answered, queue, agents)?
+        }
     };
     let caller = Caller {
         source: source.clone(),
         identity,
-        hidden: origin.is_hidden,
+        hidden,
         // The fallbacks of the attempts are found from the first DID on the way to them.
         called: plan.number.map_or(did, |first| first.number.to_string()).into(),
         is_late_offer: false,
@@ -98,6 +117,6 @@ pub(crate) fn plan(
         ..Caller::clone(core.caller.as_ref().ok_or(Refusal::NoRoute)?)
     };
     let (payer, origin) = (call.callee_of(by).ok_or(Refusal::NoRoute)?.payer.clone(), Some(origin.clone()));
-    let requester = Some(Arc::new(Requester { side: by, caller, payer, origin, referred_by: None }));
+    let requester = Some(Arc::new(Requester { side: by, caller, name, payer, origin, referred_by: None }));
     Ok(Route { requester, ..Route::new(plan.attempts, env.now.mono) })
 }

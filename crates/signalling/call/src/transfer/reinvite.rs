@@ -4,6 +4,7 @@
 
 use crate::context::Env;
 use crate::core::event::Event;
+use crate::core::party::ConnectedIdentity;
 use crate::core::pending::TransferReinvite;
 use crate::core::transactions::Purpose;
 use crate::core::{Core, Request};
@@ -68,7 +69,9 @@ pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) {
     reinvite.tries += 1;
     core.reinvite = Some(reinvite);
     let request = Request::new(env, "INVITE", Purpose::AfterTransfer(reinvite.side), &body);
-    core.request(env, reinvite.side, request, |_| {});
+    let new_party = core.leg(reinvite.side.other()).filter(|_| reinvite.vital);
+    let identity = new_party.and_then(|leg| ConnectedIdentity::new(core, env, leg, reinvite.side));
+    core.request(env, reinvite.side, request, |builder| identity.iter().for_each(|it| it.write(builder, "calling")));
 }
 
 /// Whether an offer is open or an INVITE with this leg is pending.

@@ -42,6 +42,7 @@ mod no_caller_id;
 mod numbers;
 mod offers;
 mod own;
+mod parties;
 mod partners;
 mod payers;
 mod phones;

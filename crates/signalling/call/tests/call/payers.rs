@@ -465,7 +465,10 @@ fn charges_continue_through_transfers_and_takeovers() {
 fn expected_emergency_callback_does_not_lift_the_credit_limit_of_a_caller() {
     for (credit, code) in [(0, 402), (3_000_000, 200)] {
         let mut world = world(&tables("credit_limit = '10'", ""));
-        world.node.settings.callbacks.expect(world.now.mono, [("+19005550100".parse().unwrap(), SECOND * 3_600)]);
+        world.node.settings.callbacks.expect(
+            world.now.mono,
+            [(call::EmergencyCaller { number: "+19005550100".parse().unwrap(), party: String::new() }, SECOND * 3_600)],
+        );
         world.node.policy.credit = Some(Money(credit));
         let mut world = call(world, "9005550100");
         world.run_for(SECOND * 70);

@@ -53,6 +53,7 @@ fn woken_app_gets_one_invite_while_the_desk_phone_rings_or_after_it_has_failed()
         world.run_for(SECOND * 10);
         assert!(world.agents[APP].seen.requests.is_empty(), "{}", world.trace());
         assert_eq!(world.agents[OTHER].seen.invite.is_some(), desk.is_some());
+        assert!(world.agents[CALLER].seen.provisionals.contains(&180));
         wake(&mut world);
         wake(&mut world);
         assert_eq!(world.agents[APP].seen.requests, [Method::Invite], "{}", world.trace());

@@ -363,3 +363,14 @@ fn app_keeps_one_binding_that_outlives_its_websocket() {
         assert_eq!(Vec::from_iter(aor.contacts(at(1).mono).iter().map(|it| &*it.contact)), [uri.as_str()]);
     }
 }
+
+#[test]
+fn app_keeps_one_binding_when_its_push_token_changes() {
+    let mut aor = alice();
+    for (token, instance, bindings) in [("first", "<urn:a>", 1), ("second", "<urn:a>", 1), ("third", "<urn:b>", 2)] {
+        let uri = format!("sip:a@{token}.invalid;pn-provider=apns;pn-prid={token}");
+        let contacts = [Contact { instance: Some(instance), ..contact(&uri) }];
+        aor.register(at(0), &request(&contacts, token, 1), &LIMITS).expect("accepted");
+        assert_eq!(aor.contacts(at(1).mono).len(), bindings);
+    }
+}

@@ -94,6 +94,9 @@ pub(crate) fn stands_in(
         if let Some(next) = next.member.as_ref().filter(|next| next.group == member.group) {
             return (next.index != member.index).then_some(true);
         }
+        if *member.group == *super::Member::CALLBACK_GROUP {
+            return Some(true);
+        }
         let fallback = view.tables().groups().get(&member.group).and_then(|group| group.on_failure.as_ref());
         if fallback.is_some_and(|to| reaches(view, row, to, next)) {
             return Some(true);

@@ -190,7 +190,9 @@ impl View {
         };
         let answered = Answered { number: row.number, payer };
         matches!(to, Destination::Number(number) if self.active_number(*number).is_none())
-            && self.plan_onward(CallerId::default(), &query, &answered, to).is_err_and(|why| why.is_forbidden())
+            && self
+                .plan_onward(CallerId::default(), super::Hints::default(), &query, &answered, to)
+                .is_err_and(|why| why.is_forbidden())
     }
 
     /// The trunk whose limits apply to an attempt that a DID has forwarded at its owner's cost.

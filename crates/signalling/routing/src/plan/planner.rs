@@ -56,6 +56,8 @@ pub(crate) fn plan(
         }
         Some((attempt, originator)) => {
             planner.requests.push(attempt.payer(originator));
+            // The target rings in place of a member, so no mailbox may take the call from the others.
+            planner.member.clone_from(&attempt.member);
             let of_number = || gate::owner(view, attempt.forwarded_by.as_ref()?);
             if let Some(account) = query.origin.account().or_else(of_number) {
                 planner.request(account.clone(), dialled.clone(), deck);
@@ -71,10 +73,11 @@ pub(crate) fn onward(
     view: &View,
     query: &Query<'_>,
     caller: CallerId,
+    hints: Hints<'_>,
     answered: &Answered,
     to: &Destination,
 ) -> Result<Plan, Refusal> {
-    after_answer(view, query, caller, answered, |planner, row, led| planner.lead_to(row, to, led))
+    after_answer(view, query, caller, hints, answered, |planner, row, led| planner.lead_to(row, to, led))
 }
 
 /// Lets `route` plan on behalf of the DID that led to an `answered` local party.
@@ -82,12 +85,13 @@ fn after_answer<'a>(
     view: &'a View,
     query: &'a Query<'a>,
     caller: CallerId,
+    hints: Hints<'a>,
     answered: &Answered,
     route: impl FnOnce(&mut Planner<'a>, &'a Arc<Number>, Led<'a>) -> Result<(), Refusal>,
 ) -> Result<Plan, Refusal> {
     let row = view.number(answered.number).ok_or(Refusal::UnknownNumber)?;
     let mut planner =
-        Planner { is_redirect: true, reached: Some(answered.number), ..Planner::new(view, query, caller) };
+        Planner { hints, is_redirect: true, reached: Some(answered.number), ..Planner::new(view, query, caller) };
     planner.requests.push(answered.payer.clone());
     let led = Led { by: Some(row), ..Led::default() };
     let outcome = planner.check_owner(row).and_then(|()| route(&mut planner, row, led));
@@ -329,6 +333,7 @@ impl<'a> Planner<'a> {
 
     fn call_emergency(&mut self, emergency: &Emergency) -> Result<(), Refusal> {
         self.plan.emergency = true;
+        self.member = None;
         self.plan.is_test = emergency.test;
         self.plan.callback_minutes = if emergency.test { 0 } else { emergency.callback_minutes };
         let called: Arc<str> = emergency.number.to_string().into();

@@ -77,7 +77,17 @@ fn every_kind_of_leg_is_restricted() {
         for (way, outcome) in [
             ("dialled", view.plan(&ann).err()),
             ("on-net", plan(&view, "ann", "+33199000000").err()),
-            ("onward", view.plan_onward(CallerId::default(), &caller, &answered, &to.parse().expect("valid")).err()),
+            (
+                "onward",
+                view.plan_onward(
+                    CallerId::default(),
+                    Default::default(),
+                    &caller,
+                    &answered,
+                    &to.parse().expect("valid"),
+                )
+                .err(),
+            ),
             ("carrier's 3xx", view.carrier_redirect(ann.origin, &domestic.attempts[0], PARIS, AT).err()),
         ] {
             assert_eq!(outcome, refusal, "{way}: {account} {user}");

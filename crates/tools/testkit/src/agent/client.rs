@@ -51,7 +51,7 @@ impl Agent {
         };
         let branch = self.branch();
         let mut builder = Builder::request(Method::Invite, old.uri()).header(Name::Via, self.via(&branch));
-        builder.copy_ref(&old, &[Name::MaxForwards, Name::From, Name::To, Name::CallId, Name::Contact]);
+        builder.copy_ref(&old, &[Name::MaxForwards, Name::From, Name::To, Name::CallId, Name::Contact, Name::Replaces]);
         builder.add(Name::CSeq, "2 INVITE");
         builder.add(name, value);
         let bytes = builder.finish_with("application/sdp", &old.body());

@@ -1,6 +1,7 @@
 //! Routing through ring groups and menus, and to the agents of queues.
 
 use super::{Led, Planner, by_words};
+use crate::plan::Hints;
 use crate::plan::{Answered, Member, Origin, Plan, Query, Refusal, Target, gate};
 use crate::{CallerId, View};
 use schema::{Destination, MAX_CHAIN, Menu, Name, Number, OpeningHours, Prefix, Queue, Ring, Trunk};
@@ -23,13 +24,14 @@ impl View {
     pub fn plan_agents(
         &self,
         caller: CallerId,
+        hints: Hints<'_>,
         query: &Query<'_>,
         answered: &Answered,
         queue: &Queue,
         agents: &[String],
     ) -> Result<Plan, Refusal> {
         let group = Name::from([Trunk::QUEUE, &*queue.name].concat());
-        super::after_answer(self, query, caller, answered, |planner, row, led| {
+        super::after_answer(self, query, caller, hints, answered, |planner, row, led| {
             let led = Led { ring_seconds: Some(queue.ring_seconds), ..led };
             let mut planned = Err(Refusal::NoRoute);
             for (index, agent) in (0..).zip(agents) {
@@ -73,7 +75,7 @@ impl Planner<'_> {
         planned
     }
 
-    fn call_member(
+    pub(super) fn call_member(
         &mut self,
         row: &Arc<Number>,
         (group, ring): (&Name, Ring),
@@ -82,8 +84,9 @@ impl Planner<'_> {
     ) -> Result<(), Refusal> {
         let via = self.words(|| format!(" group {group} member {}", index + 1));
         let led = Led { via: &via, ..led };
-        if let (Origin::User(caller), Destination::User(name)) = (self.query.origin, member)
-            && caller.name == *name
+        let caller = if let Origin::User(caller) = self.query.origin { &*caller.name } else { "" };
+        if let Destination::User(name) = member
+            && **name == *self.hints.waiting_user.unwrap_or(caller)
         {
             let why = || "it is the caller".to_owned();
             self.note(false, || (format!("user {name}"), by_words(None, Prefix::EMPTY, led), why()));
@@ -125,7 +128,7 @@ impl Planner<'_> {
         let query = Query { explain: false, ..*self.query };
         let options = menu.options.iter().map(|option| (format!("digits {}", option.digits), &option.to));
         for (when, to) in options.chain(menu.on_failure.iter().map(|to| ("on failure".to_owned(), to))) {
-            let planned = super::onward(self.view, &query, self.caller, &answered, to);
+            let planned = super::onward(self.view, &query, self.caller, Hints::default(), &answered, to);
             let why = match planned.as_ref().map(|plan| &plan.attempts[..]) {
                 Ok([only]) => format!("{}, calling {}", only.target, only.called),
                 Ok([first, rest @ ..]) => {

@@ -3,7 +3,9 @@
 
 use super::{Led, Planner, by_words};
 use crate::called::Called;
+use crate::plan::Member;
 use crate::plan::{Refusal, Target, gate};
+use schema::Ring;
 use schema::{Destination, MAX_CHAIN, Name, Number, Prefix, Trunk};
 use std::sync::Arc;
 
@@ -17,15 +19,36 @@ impl<'a> Planner<'a> {
             self.authorize_on_net(row)?;
         }
         self.plan.number = Some(row.clone());
+        self.call_emergency_callers(row);
+        let callers = self.plan.attempts.len();
         // The person who needs help is at the DID's own phone. The diversion remains as the fallback.
         if gate::diversion(self.view, row).is_some() {
             self.call_own_destination(row)?;
         }
         let usual = self.through_number(row, None);
-        if self.plan.attempts.is_empty() {
+        if self.plan.attempts.len() == callers {
             self.call_own_destination(row)?;
         }
         if self.plan.attempts.is_empty() { usual } else { Ok(()) }
+    }
+
+    /// Plans the parties that have presented a shared DID, ahead of its menu, queue or mailbox (RFC 7090 §1).
+    fn call_emergency_callers(&mut self, row: &'a Arc<Number>) {
+        let (view, callers) = (self.view, self.hints.emergency_callers);
+        if callers.iter().all(|caller| *caller == row.to) {
+            return;
+        }
+        let inbound = gate::inbound_charges(view, self.query.origin.trunk(), &self.requester().account, row);
+        self.inbound.extend(inbound.into_iter().flatten());
+        self.is_calling_back = true;
+        let led = Led { by: Some(row), ring_seconds: Some(super::RING_SECONDS), ..Led::default() };
+        let own = callers.iter().filter(|caller| view.tables().owner_of(caller) == gate::owner(view, row));
+        for member in (0..).zip(own) {
+            // The DID's own destination follows in any case.
+            let _ = self.call_member(row, (&Member::CALLBACK_GROUP.into(), Ring::InOrder), member, led);
+        }
+        self.is_calling_back = false;
+        self.inbound.clear();
     }
 
     /// Plans the trunk or SIP user that a DID leads to, if any, even if it is out of service.

@@ -21,7 +21,11 @@ impl<'a> Planner<'a> {
     }
 
     pub(super) fn push_mailbox(&mut self, name: &Name, called: &Arc<str>, led: Led<'_>) -> Result<(), Refusal> {
-        let user = self.view.user(name).filter(|user| user.voicemail.is_some()).ok_or(Refusal::NoRoute)?;
+        let user = self
+            .view
+            .user(name)
+            .filter(|user| user.voicemail.is_some() && self.member.is_none())
+            .ok_or(Refusal::NoRoute)?;
         self.check_callee(user.account.as_ref(), || format!("voicemail of {name}"))?;
         let trunk = Trunk::of_voicemail(name, user.account.clone());
         self.push(Target::Trunk(trunk.into()), called, None, Prefix::EMPTY, led);

@@ -1,0 +1,184 @@
+//! Who is on a leg of an answered call. A transfer or pickup changes that, so it is derived from the leg on each use.
+//!
+//! After an attended transfer the party is in a linked call, which describes it in the parameters of its Contact. Every
+//! re-INVITE refreshes that Contact, and checkpoints store it.
+
+use super::Core;
+use super::leg::Leg;
+use crate::context::Env;
+use crate::effect::MediaSide;
+use crate::identity::asserted::{assert_identity, escaped, host_of, name_before, phone_mark};
+use crate::identity::numbers;
+use crate::identity::source::Source;
+use schema::Notation;
+use sip::Builder;
+use sip::addr::NameAddr;
+use sip::uri::{Uri, unescape};
+use std::fmt::Write as _;
+use trunk::caller::{Identity, Presented, is_anonymous, is_user_name, of_origin};
+
+/// A longer display name is left out.
+const MAX_NAME_BYTES: usize = 128;
+
+/// A party's identity. What is unknown or withheld is empty.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Party {
+    account: String,
+    /// The name of its SIP user.
+    pub(crate) user: String,
+    number: String,
+    /// What replaces `number` within its account.
+    extension: String,
+    /// The display name, as written in From.
+    pub(crate) name: String,
+    pub(crate) is_withheld: bool,
+    /// The account that dialled it. It has presented no caller ID then, and may be a private forwarding number.
+    dialled_by: Option<String>,
+}
+
+impl Party {
+    /// The party on `side` of the call.
+    pub(crate) fn on(core: &Core, env: &Env<'_>, side: MediaSide) -> Self {
+        core.leg(side).and_then(|leg| Self::of_leg(core, env, leg)).unwrap_or_default()
+    }
+
+    /// A party of which nothing may be shown.
+    pub(crate) fn withheld() -> Self {
+        Self { is_withheld: true, ..Self::default() }
+    }
+
+    fn of_leg(core: &Core, env: &Env<'_>, leg: &Leg) -> Option<Self> {
+        if leg.flow.is_between_calls() && !leg.is_local() {
+            return Self::of_link(leg);
+        }
+        let (caller, source, is_caller) = (core.caller.as_deref()?, core.source_of(leg)?, leg.attempt == 0);
+        let is_withheld = is_caller && caller.hidden;
+        let payer = core.resources.payers().iter().find(|it| it.attempt == leg.attempt);
+        let dialled_by = match payer {
+            _ if leg.guest.is_some() => source.account(),
+            Some(payer) => payer.bill_to.account.clone(),
+            None => caller.source.account(),
+        };
+        let mut party = Self {
+            account: source.account().to_string(),
+            user: source.user_name().unwrap_or_default().to_string(),
+            is_withheld,
+            dialled_by: (!is_caller).then(|| dialled_by.to_string()),
+            ..Self::default()
+        };
+        let address = NameAddr::parse(leg.dialog.remote())?;
+        let from = match &source {
+            _ if is_withheld => return Some(party),
+            _ if is_caller => caller.caller_in.to_string(),
+            Source::User(user) => user.login().to_owned(),
+            Source::Trunk(_) if leg.guest.is_some() => address.parsed_uri()?.number()?,
+            Source::Trunk(trunk) if *trunk.name == *schema::Trunk::BRIDGE => return None,
+            Source::Trunk(_) => return Some(Self { number: called_number(core, env, leg)?, ..party }),
+        };
+        let presented = Presented { from: &from, notation: numbers::notation(env, &source), ..Presented::default() };
+        let identity = of_origin(env.view, source.origin(), &presented);
+        if address.display.len() <= MAX_NAME_BYTES && identity.shows(&address.display_text()) {
+            address.display.clone_into(&mut party.name);
+        }
+        party.extension = identity.extension.map(String::from).or_else(|| identity.from.clone()).unwrap_or_default();
+        party.number = identity.from.filter(|from| !is_user_name(source.origin(), from)).unwrap_or_default();
+        Some(party)
+    }
+
+    /// The party that the linked call on `leg` has described.
+    pub(crate) fn of_link(leg: &Leg) -> Option<Self> {
+        let contact = Uri::parse(leg.dialog.remote_target())?;
+        if !contact.params.has("account") {
+            // The linked call's node runs an earlier release.
+            let number = NameAddr::parse(leg.dialog.remote())?.parsed_uri()?.number()?;
+            return (!is_anonymous(&number)).then(|| Self { number, ..Self::default() });
+        }
+        let text = |key| contact.params.get(key).and_then(unescape).unwrap_or_default();
+        let [account, user, number, extension, name] = ["account", "sip-user", "number", "extension", "name"].map(text);
+        let dialled_by = contact.params.has("dialled-by").then(|| text("dialled-by"));
+        Some(Self { account, user, number, extension, name, is_withheld: contact.params.has("withheld"), dialled_by })
+    }
+
+    /// The URI parameters that describe the party to a linked call.
+    pub(super) fn link_parameters(&self) -> String {
+        let Self { account, user, number, extension, name, is_withheld, dialled_by } = self;
+        let mut text = String::from(if *is_withheld { ";withheld" } else { "" });
+        let fields =
+            [("account", account), ("sip-user", user), ("number", number), ("extension", extension), ("name", name)];
+        for (key, value) in fields.into_iter().chain(dialled_by.iter().map(|account| ("dialled-by", account))) {
+            text.extend([";", key, if value.is_empty() { "" } else { "=" }]);
+            for byte in value.bytes() {
+                if byte.is_ascii_alphanumeric() {
+                    text.push(byte.into());
+                } else {
+                    // A write to a string cannot fail.
+                    let _ = write!(text, "%{byte:02X}");
+                }
+            }
+        }
+        text
+    }
+
+    /// Its public number, if `account` may know it.
+    pub(crate) fn number_for(&self, account: &str) -> Option<&str> {
+        let is_known = self.is_of(account) || self.dialled_by.as_ref().is_none_or(|dialler| dialler == account);
+        (is_known && !self.number.is_empty()).then_some(&self.number)
+    }
+
+    /// What the phones of `account` show for it.
+    pub(crate) fn shown_to(&self, account: &str) -> Option<&str> {
+        (self.is_of(account) && !self.extension.is_empty())
+            .then_some(&*self.extension)
+            .or_else(|| self.number_for(account))
+    }
+
+    pub(crate) fn is_of(&self, account: &str) -> bool {
+        !account.is_empty() && self.account == account
+    }
+
+    /// The caller ID of a leg that `payer` dials for this party, which it knows as `number`. The payer's colleagues see
+    /// the party itself, whatever the payer may present outside.
+    pub(crate) fn caller_id(&self, env: &Env<'_>, payer: &Source, number: &str, notation: Notation) -> Identity {
+        let presented = Presented { from: number, asserted: None, privacy: self.is_withheld, notation };
+        Identity {
+            extension: self.shown_to(&payer.account()).map(Box::from),
+            ..of_origin(env.view, payer.origin(), &presented)
+        }
+    }
+}
+
+/// A called party's number, converted back from the notation in its dialog's remote address.
+pub(crate) fn called_number(core: &Core, env: &Env<'_>, leg: &Leg) -> Option<String> {
+    let number = NameAddr::parse(leg.dialog.remote())?.parsed_uri()?.number()?;
+    let target = core.resources.acquired_target(leg.attempt);
+    let prefix = target.and_then(|target| Some(&*target.trunk()?.egress.as_ref()?.tech_prefix)).unwrap_or("");
+    let notation = target.map(|target| env.view.notation(target.as_origin())).unwrap_or_default();
+    Some(trunk::translate::sent(&number, prefix, &notation))
+}
+
+/// The headers that tell a phone who its other party is now (RFC 4916, RFC 5876 §3.2).
+pub(crate) struct ConnectedIdentity {
+    address: String,
+    notation: Notation,
+}
+
+impl ConnectedIdentity {
+    /// The identity of the party on `leg`; `None` unless the party on `to` is a SIP user that may know it.
+    pub(crate) fn new(core: &Core, env: &Env<'_>, leg: &Leg, to: MediaSide) -> Option<Self> {
+        let reader = core.party(to).filter(|reader| reader.trunk().is_none() && !leg.is_local())?;
+        let (party, notation) = (Party::of_leg(core, env, leg)?, numbers::notation(env, &reader));
+        if party.is_withheld {
+            return Some(Self { address: "\"Anonymous\" <sip:anonymous@anonymous.invalid>".to_owned(), notation });
+        }
+        let number = trunk::translate::caller(party.shown_to(&reader.account())?, &notation);
+        let name = name_before(if notation.is_nameless { "" } else { &party.name });
+        let here = env.locals.advertised(&core.leg(to)?.flow);
+        let address = format!("{name}<sip:{}@{}{}>", escaped(&number), host_of(&here), phone_mark(&number));
+        Some(Self { address, notation })
+    }
+
+    /// `role` is `calling` in a request and `called` in a response.
+    pub(crate) fn write(&self, builder: &mut Builder, role: &str) {
+        assert_identity(builder, &self.notation, &self.address, role, false);
+    }
+}
