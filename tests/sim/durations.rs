@@ -41,9 +41,9 @@ pub(crate) fn compare(rows: &[Cdr], parties: &Parties) -> (usize, Vec<String>) {
         let (answer, hangup) = (caller.connected.max(callee.connected), *caller_end.min(callee_end));
         let is_calm = parties.trouble_within(answer.saturating_sub(AFTERMATH)..hangup + CALM_TOLERANCE).is_zero();
         let tolerance = if is_calm { CALM_TOLERANCE } else { FAULT_TOLERANCE };
-        // A BYE that is lost between a party and a node leaves the other party connected, as on any switch.
-        let is_bye_delayed =
-            row.reason == "bye" && parties.had_outage(caller.target.ip(), &(hangup..hangup + CALM_TOLERANCE));
+        // A node of an intact cluster has no sign that a party's BYE is being lost, so it bills until that arrives.
+        let around_hangup = (caller.target.ip(), hangup)..(caller.target.ip(), hangup + CALM_TOLERANCE);
+        let is_bye_delayed = row.reason == "bye" && parties.uplink_outages.range(around_hangup).next().is_some();
         let end = if is_bye_delayed { *caller_end.max(callee_end) } else { hangup };
         let connected = end.saturating_sub(caller.connected.min(callee.connected));
         let most = connected.mul_f64(1.0 + FAST as f64 / 1e6) + tolerance;

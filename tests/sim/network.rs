@@ -53,6 +53,11 @@ impl Network {
         self.partners.iter().all(|partner| self.reaches(node, *partner))
     }
 
+    /// Whether a node has lost its link to another.
+    pub(crate) fn is_partitioned(&self, node: usize) -> bool {
+        self.others(node).any(|other| self.cut.contains(&pair(node, other)))
+    }
+
     /// Whether any link is cut or held.
     pub(crate) fn is_impaired(&self) -> bool {
         !(self.cut.is_empty() && self.held.is_empty() && self.unresponsive.is_empty() && self.offline.is_empty())

@@ -113,6 +113,8 @@ pub(crate) struct Parties {
     hearing: BTreeMap<u16, String>,
     /// The times at which a node was down, missed a partner or was told to end its calls.
     outages: BTreeSet<(IpAddr, Duration)>,
+    /// Those at which it missed a partner, but no other node.
+    pub(crate) uplink_outages: BTreeSet<(IpAddr, Duration)>,
     /// When each relay session last got a packet, and how often it has timed out since.
     sessions: BTreeMap<(IpAddr, SessionId), (Duration, u32)>,
     /// When each side last sent to a relay address that serves the caller with this port.
@@ -143,7 +145,7 @@ impl Parties {
     }
 
     /// The calls that failed or were hung up although no party wanted that, and their nodes reached both parties.
-    pub(crate) fn harmed(&self) -> Vec<String> {
+    pub(crate) fn harmed(&self, now: Duration) -> Vec<String> {
         let (ended, unanswered) = (self.talking.ended.borrow(), self.talking.unanswered.borrow());
         let is_harmed = |(party, end): &&(Party, Duration)| {
             let peer = party.peer.as_ref().and_then(|peer| ended.get(peer));
@@ -156,7 +158,8 @@ impl Parties {
                 && !both.any(is_excused)
         };
         let cut = ended.values().filter(is_harmed).map(|(party, end)| format!("hung up at {end:?}: {party:?}"));
-        let failed = unanswered.iter().filter(|(_, call)| !self.had_outage(call.node, &call.period));
+        let failed =
+            unanswered.iter().filter(|(_, call)| call.period.end <= now && !self.had_outage(call.node, &call.period));
         failed.map(|(id, call)| format!("{id} rang and was not connected: {call:?}")).chain(cut).take(3).collect()
     }
 
@@ -181,6 +184,7 @@ impl Parties {
         for (place, seat) in fleet.seats.iter().enumerate() {
             if !network.has_uplink(place) {
                 self.note_outage(seat.node.ip(), now);
+                self.uplink_outages.extend((!network.is_partitioned(place)).then_some((seat.node.ip(), now)));
             }
         }
         self.pass_audio(fleet, network, now);

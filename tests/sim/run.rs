@@ -266,7 +266,7 @@ impl Run<'_> {
         }
         // A run that has stopped early leaves calls ringing.
         if self.faults.is_empty() {
-            self.faults.extend(self.parties.harmed());
+            self.faults.extend(self.parties.harmed(self.sim.elapsed()));
         }
         let rows = records::rows(&folder);
         self.faults.extend(records::duplicates(&rows, keeps_all));

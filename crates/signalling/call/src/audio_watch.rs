@@ -1,5 +1,5 @@
 //! Follows a call's audio while its node may miss the call's end: without a lease the parties may move to another node,
-//! and without an uplink their BYE is lost. The billed time then stops with the audio.
+//! and in a partition their BYE is lost. The billed time then stops with the audio.
 //!
 //! A party that only listens may send nothing, so a silent one is asked in its dialog. A 500 shows that another node has
 //! used a higher CSeq (RFC 3261 §12.2.2), and so has taken the party over.
@@ -8,7 +8,7 @@ use crate::call::Call;
 use crate::context::{Context, Env};
 use crate::core::Core;
 use crate::core::transactions::Purpose;
-use crate::effect::SIDES;
+use crate::effect::{Effect, Point, SIDES};
 use crate::record::{ENDED_ELSEWHERE, ENDED_WHILE_DOWN, Record};
 use crate::records::answered::Connected;
 use crate::records::audio_presence::PROBE_INTERVAL;
@@ -22,6 +22,17 @@ const INTERRUPTION: Duration = Duration::from_secs(1);
 /// A party's packet must be this recent to prove audio. After a stall, the relay reads old ones from its sockets.
 const PROOF_AGE: Duration = Duration::from_millis(400);
 
+/// What a call's node knows about its network.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Connectivity {
+    /// It lacks its lease or its uplink.
+    CutOff,
+    /// It has lost another site, and may have lost a party with it.
+    Partitioned,
+    /// Nothing is missing, so the watch ends as soon as both parties are present.
+    Whole,
+}
+
 impl Connected {
     /// Ends the open rows at the last audio, with a reason that tells whether that is proved.
     fn stop_rows(&self, core: &mut Core, env: &Env<'_>) {
@@ -32,9 +43,8 @@ impl Connected {
 }
 
 impl Call {
-    /// Handles the relay's report of how long each side has been `quiet`. Once the node `has_recovered`, the watch ends
-    /// as soon as both parties are present.
-    pub fn watch_audio(&mut self, cx: &Context<'_>, now: Now, quiet: [Option<Duration>; 2], has_recovered: bool) {
+    /// Handles the relay's report of how long each side has been `quiet`.
+    pub fn watch_audio(&mut self, cx: &Context<'_>, now: Now, quiet: [Option<Duration>; 2], node: Connectivity) {
         let (core, env) = (&mut self.core, &Env::new(cx, now));
         let Some(call) = self.state.answered_mut().filter(|_| self.moving.is_none() && !core.has_run_dry) else {
             return;
@@ -62,7 +72,11 @@ impl Call {
         // A plain relay that receives nothing also sends nothing, so it need not know where the parties are.
         let is_idle = quiet.iter().all(|quiet| *quiet >= Some(INTERRUPTION)) && core.media.services.is_none();
         let is_probing = core.tx.clients.iter().any(|it| it.purpose == Purpose::StillWaits && it.is_needed());
-        if watch.is_interrupted && (has_recovered || !is_idle) && !is_probing && now.mono >= watch.next_probe {
+        if watch.is_interrupted
+            && (node != Connectivity::CutOff || !is_idle)
+            && !is_probing
+            && now.mono >= watch.next_probe
+        {
             watch.next_probe = now.mono + PROBE_INTERVAL;
             for side in SIDES.into_iter().filter(|side| absent[side.index()] >= Some(PROOF_AGE)) {
                 watch.probes[side.index()] = caller_probe::ask_in(core, env, side, 0);
@@ -74,7 +88,9 @@ impl Call {
             (true, false) => call.write_rows(core, env, "", Record::Revise),
             _ => {}
         }
-        if has_recovered && !is_interrupted {
+        // A node that takes the call over must stop at the same time.
+        core.out.extend((was_interrupted != is_interrupted).then_some(Effect::Checkpoint(Point::C4)));
+        if node == Connectivity::Whole && !is_interrupted {
             call.early_end.iter_mut().for_each(|end| end.audio = None);
         }
     }

@@ -51,6 +51,7 @@ mod test_calls;
 mod transfer;
 
 pub use self::core::actions::MAX_ACTIONS;
+pub use audio_watch::Connectivity;
 pub use call::Call;
 pub use callbacks::{Callbacks, EmergencyCaller};
 pub use context::{Context, Local, Locals};

@@ -1,6 +1,8 @@
 //! Asks the relay about the audio of calls whose end this node may miss; see [`::call::Call::watch_audio`].
 
 use crate::calls::Calls;
+use ::call::Connectivity;
+use parking_lot::Mutex;
 use primitives::clock::Instant;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,11 +12,15 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// The requests between two pauses, which leave room in the relay's queues for new calls.
 const REQUESTS_PER_BATCH: usize = 256;
 const BATCH_PAUSE: Duration = Duration::from_millis(5);
+/// How long calls are watched after a site has gone silent. By then, the media timeout has ended those that lost a party.
+const PARTITION_WATCH: Duration = Duration::from_secs(120);
 
 #[derive(Default)]
 pub(crate) struct AudioWatch {
     is_due: AtomicBool,
     is_running: AtomicBool,
+    /// The number of nodes that are silent for an unknown reason, and until when that counts as a partition.
+    partition: Mutex<(usize, Instant)>,
 }
 
 impl AudioWatch {
@@ -23,8 +29,27 @@ impl AudioWatch {
         self.is_due.store(true, Ordering::Release);
     }
 
+    pub(crate) fn connectivity(&self, here: &Calls, now: Instant) -> Connectivity {
+        let (silent_nodes, until) = *self.partition.lock();
+        if !here.cluster.holds_lease(now) || here.cluster.has_lost_uplink() {
+            Connectivity::CutOff
+        } else if silent_nodes > 0 && now < until {
+            Connectivity::Partitioned
+        } else {
+            Connectivity::Whole
+        }
+    }
+
+    fn count_silent_nodes(&self, count: usize, now: Instant) {
+        let (known, until) = &mut *self.partition.lock();
+        if count > std::mem::replace(known, count) {
+            *until = now + PARTITION_WATCH;
+        }
+    }
+
     pub(super) fn follow(&self, here: &Arc<Calls>, now: Instant) {
-        if !is_cut_off(here, now) && !self.is_due.load(Ordering::Acquire)
+        self.count_silent_nodes(here.takeover.health.silent_nodes(), now);
+        if self.connectivity(here, now) == Connectivity::Whole && !self.is_due.load(Ordering::Acquire)
             || self.is_running.swap(true, Ordering::AcqRel)
         {
             return;
@@ -38,16 +63,13 @@ impl AudioWatch {
     }
 }
 
-fn is_cut_off(here: &Calls, now: Instant) -> bool {
-    !here.cluster.holds_lease(now) || here.cluster.has_lost_uplink()
-}
-
 /// Returns whether any call is watched.
 async fn request_reports(here: &Calls) -> bool {
     tokio::time::sleep(REPORT_INTERVAL).await;
-    let (is_cut_off, mut calls) = (is_cut_off(here, supervise::now().mono), here.directory.some(usize::MAX));
+    let watches_all = here.takeover.audio.connectivity(here, supervise::now().mono) != Connectivity::Whole;
+    let mut calls = here.directory.some(usize::MAX);
     calls.retain(|(_, call)| {
-        is_cut_off
+        watches_all
             || call.slot.is_in_doubt(here.cluster.incarnation())
             || call.slot.turn().call().is_some_and(::call::Call::watches_audio)
     });

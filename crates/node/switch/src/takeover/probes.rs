@@ -52,6 +52,11 @@ impl NodeHealth {
         self.0.lock().get(&node)?.1
     }
 
+    /// The number of nodes that are silent although their port is not known to be closed.
+    pub(super) fn silent_nodes(&self) -> usize {
+        self.0.lock().values().filter(|(_, is_running)| *is_running != Some(false)).count()
+    }
+
     pub(super) fn follow(&self, here: &Arc<Calls>) {
         let (replicated, now) = (here.cluster.replicated(), supervise::now().mono);
         let mut silent = here.cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();

@@ -178,17 +178,17 @@ pub(crate) fn is_covered(core: &Core, path: usize) -> bool {
 /// Prepares the answer of the fork at index `path` to be sent in the caller's existing early dialog instead of a new
 /// one, if that dialog has carried only ringing.
 pub(crate) fn reveal(core: &mut Core, path: usize) {
-    let (Some(invite), Some(tag)) = (core.invite.clone(), core.caller.as_ref().map(|caller| caller.tag.clone())) else {
-        return;
-    };
-    let own = &core.paths[path];
-    let is_known = own.is_announced || own.leg(MediaSide::A).dialog.local_tag() == &*tag;
-    if is_known || core.paths.iter().any(|other| other.is_bound(&invite)) {
-        return;
-    }
+    let Some((tag, invite)) = reused_tag(core, &core.paths[path]).cloned().zip(core.invite.clone()) else { return };
     if let Some(dialog) = with_caller(core, &invite, &tag) {
         core.paths[path].leg_mut(MediaSide::A).dialog = dialog;
     }
+}
+
+/// The tag of the caller's first early dialog, if the answer of `path` would use that instead of its own.
+pub(crate) fn reused_tag<'c>(core: &'c Core, path: &Path) -> Option<&'c std::sync::Arc<str>> {
+    let (invite, tag) = (core.invite.as_ref()?, &core.caller.as_ref()?.tag);
+    let is_known = path.is_announced || path.leg(MediaSide::A).dialog.local_tag() == &**tag;
+    (!is_known && !core.paths.iter().any(|other| other.is_bound(invite))).then_some(tag)
 }
 
 impl Path {

@@ -22,6 +22,7 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &M
         return absorb(core, env, attempt, message);
     }
     core.recall_offer(env, attempt);
+    let known = core.paths.len();
     let path = fork::path_of(core, env, attempt, message);
     let Some(caller) = &core.caller else { return };
     let primary = caller.tag.clone();
@@ -52,7 +53,8 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &M
             core.paths[path].early = message.sdp();
         }
         if is_unsendable || (sdp.is_none() && !is_passed && fork::is_covered(core, path)) {
-            return;
+            // As in `absorb`.
+            return core.out.extend((path >= known).then_some(Effect::Checkpoint(Point::C1)));
         }
         core.paths[path].is_announced = true;
     } else if is_unsendable {

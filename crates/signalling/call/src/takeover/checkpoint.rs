@@ -13,6 +13,7 @@ use crate::record::{DealTerms, StoredCharge};
 use crate::records::answered::Connected;
 use crate::records::charging::{Callee, millis};
 use crate::records::meter::Meter;
+use crate::setup::fork;
 use crate::siprec::StoredSiprec;
 use crate::state::State;
 use crate::stored::{StoredOnward, StoredTransfer, WaitingCall};
@@ -197,8 +198,10 @@ pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) 
             siprec: StoredSiprec::of_call(core),
             caller_lacks_dialog: state.answered().is_none() && !caller.has_dialog,
 
-            confirmed_ms: moving
-                .and_then(|moving| Some(millis(moving.unconfirmed_since()?.since(state.answered()?.answered)))),
+            confirmed_ms: state.answered().and_then(|call| {
+                let interrupted = || Some(call.audio_watch()?.interrupted_at()?.mono);
+                Some(millis(moving.and_then(Moving::unconfirmed_since).or_else(interrupted)?.since(call.answered)))
+            }),
             ..Extension::default()
         },
     }))
@@ -316,7 +319,9 @@ pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
         dialling.and_then(|dialling| dialling.outgoing()).into_iter().flat_map(|outgoing| outgoing.rest().iter());
     let reliable = core.caller.as_ref().is_some_and(|caller| caller.options.contains(&"100rel"));
     let former = core.caller.iter().flat_map(|caller| caller.early_tags.iter().cloned());
-    let paths = core.paths.iter().map(|path| Box::from(path.leg(MediaSide::A).dialog.local_tag()));
+    let paths = core.paths.iter().map(|path| {
+        Box::from(fork::reused_tag(core, path).map_or(path.leg(MediaSide::A).dialog.local_tag(), |tag| tag))
+    });
     Some(Setup {
         invite: core.invite.as_ref()?.bytes().clone(),
         anchored: core.resources.is_anchored(),

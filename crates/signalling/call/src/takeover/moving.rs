@@ -33,6 +33,8 @@ const GRACE: Duration = Duration::from_millis(500);
 /// How long RTP may still be on its way through the previous relay after its sender has paused.
 const IN_FLIGHT: Duration = Duration::from_millis(200);
 
+/// The most time that is billed between the failure and the BYE of a party that has not moved.
+const MAX_BYE_DELAY: Duration = Duration::from_secs(2);
 /// The body of the OPTIONS that asks a linked call to restart its media. Earlier releases ignore it.
 const RESTART: &[u8] = b"restart media\n";
 
@@ -318,8 +320,21 @@ impl Moving {
             self.legs[side.other().index()].end_silence(env.now.mono);
             return call.on_event(core, env, Event::Request(request));
         }
+        if method == Method::Bye && self.may_be_retransmitted(core, env, side) {
+            core.refuse(env, server, 200);
+            let ending = Ending::new(200, 16, EndedBy::Switch, ENDED_WHILE_DOWN);
+            return Clearing::release(core, env, &self.backdated(call), Some(side), &ending, ByeReason::cause(16));
+        }
         let call = if method == Method::Bye && is_silent { self.backdated(call) } else { call };
         call.on_event(core, env, Event::Request(request))
+    }
+
+    /// Whether a party may have been sending its BYE to the previous node for long. If that node has relayed audio
+    /// meanwhile, its own row corrects ours.
+    fn may_be_retransmitted(&self, core: &Core, env: &Env<'_>, side: MediaSide) -> bool {
+        let has_moved = self.is_restart || self.legs[side.index()].is_idle() || core.is_linked(side);
+        let is_late = self.heard.mono > Instant::ORIGIN && env.now.mono.since(self.heard.mono) > MAX_BYE_DELAY;
+        !has_moved && is_late && !core.media.bypasses()
     }
 
     /// Whether a party has no audio until it reconnects. That wait is not billed if the call ends first.

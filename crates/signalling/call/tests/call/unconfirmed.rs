@@ -85,7 +85,7 @@ fn checkpoint_of_a_queued_takeover_keeps_the_time_of_the_first_failure() {
 fn report_quiet(world: &mut World, quiet: Duration) {
     let node = &mut world.node;
     let cx = call::Context { view: &node.view, settings: &node.settings, locals: &node.locals };
-    node.calls[0].watch_audio(&cx, world.now, [Some(Duration::ZERO), Some(quiet)], false);
+    node.calls[0].watch_audio(&cx, world.now, [Some(Duration::ZERO), Some(quiet)], call::Connectivity::CutOff);
     // Any input makes the node execute the call's effects.
     node.input(world.now, &mut world.net, 0, Input::RecordingLost);
     world.run_for(SECOND);
@@ -115,4 +115,25 @@ fn a_cut_off_node_learns_from_a_party_that_its_call_was_taken_over() {
     assert!(!world.node.calls[0].is_superseded());
     report_quiet(&mut world, SECOND * 2);
     assert!(world.node.calls[0].is_superseded(), "{}", world.trace());
+}
+
+#[test]
+fn takeover_keeps_the_time_at_which_the_audio_stopped() {
+    let mut world = talking();
+    let last_audio = world.now.wall.0 - 2_000;
+    world.agents[CALLEE].script.unresponsive = true;
+    report_quiet(&mut world, SECOND * 2);
+    world.run_for(SECOND * 10);
+    world.fail_over(SECOND);
+    assert_ends(world, "ended_while_down", last_audio);
+}
+
+#[test]
+fn late_bye_of_a_party_that_has_not_moved_is_backdated() {
+    let (mut world, heard) = unconfirmed();
+    let node = format!("sip:{}", world.node.locals.sip[0].bound);
+    world.act(CALLEE, |callee, now| callee.request_at(now, 0, "BYE", &node));
+    world.run_for(SECOND);
+    assert!(world.agents[0].seen.ended, "{}", world.trace());
+    assert_ends(world, "ended_while_down", heard);
 }

@@ -7,7 +7,7 @@ use crate::calls::slot::Stage;
 use crate::effects::check_stored;
 use crate::takeover::reclaim::StoredTeardown;
 use ::call::effect::Point;
-use ::call::{Effect, Input};
+use ::call::{Connectivity, Effect, Input};
 use bytes::Bytes;
 use primitives::clock::{Instant, Now};
 use sip::{Flow, Message};
@@ -175,9 +175,13 @@ impl Turn<'_> {
 
     pub(super) fn watch_audio(&mut self, now: Now, quiet: [Option<Duration>; 2]) {
         let permission = self.permission(now);
-        let has_recovered = permission == SendPermission::Free && !self.here.cluster.has_lost_uplink();
+        let node = if permission == SendPermission::Free {
+            self.here.takeover.audio.connectivity(self.here, now.mono)
+        } else {
+            Connectivity::CutOff
+        };
         if permission != SendPermission::Mute {
-            self.here.contexts.with(|cx| self.call.watch_audio(cx, now, quiet, has_recovered));
+            self.here.contexts.with(|cx| self.call.watch_audio(cx, now, quiet, node));
         }
     }
 
