@@ -24,6 +24,7 @@ use placement::NodeId;
 use primitives::clock::{Instant, Wall};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -74,6 +75,11 @@ impl Handle {
     /// Names the history that observations are compared with, for as long as the caller keeps it.
     pub fn merge_with(&self, history: &Arc<dyn CallIndex>) {
         *self.merger.history.lock() = Some(Arc::downgrade(history));
+    }
+
+    /// Tells the log whether this node lacks its lease. The rows that it holds back are then listed in a file.
+    pub fn set_cut_off(&self, is_cut_off: bool) {
+        self.outbox.is_cut_off.store(is_cut_off, Ordering::Relaxed);
     }
 
     /// Starts merging this node's orphaned rows in the background, if it has any and is not doing so yet.

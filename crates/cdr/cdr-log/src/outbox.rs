@@ -14,6 +14,7 @@ mod recovery;
 pub(crate) mod replicas;
 pub(crate) mod sinks;
 mod teardowns;
+mod undecided;
 mod unmirrored;
 
 use super::Options;
@@ -63,6 +64,8 @@ pub(crate) struct Outbox {
     pub(super) has_room: AtomicBool,
     /// Whether some log entries exist only in memory because disk writes fail.
     refuses: Arc<AtomicBool>,
+    /// Whether this node is unable to merge its observations with the other nodes.
+    pub(crate) is_cut_off: AtomicBool,
     opened: Now,
     /// When this process last wrote its heartbeat to the log, in seconds.
     pub(super) beaten: AtomicU64,
@@ -156,6 +159,7 @@ impl Outbox {
             new_files: tokio::sync::broadcast::Sender::new(64),
             has_room: AtomicBool::new(true),
             refuses,
+            is_cut_off: AtomicBool::new(false),
             opened: supervise::now(),
             beaten: AtomicU64::new(0),
         };

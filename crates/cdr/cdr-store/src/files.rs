@@ -13,6 +13,8 @@ const PROGRESS: &str = "csv-loaded";
 /// The contents of [`PROGRESS`] once all files are loaded.
 const ALL: &str = "all";
 const BATCH_ROWS: usize = 2_000;
+/// The decimal places of a charge in a CDR file.
+const AMOUNT_DECIMALS: usize = 6;
 /// The file with the latest status change time among the added files that are loaded, in nanoseconds since 1970.
 const ADDED: &str = "csv-added";
 /// The search for added files pauses one round for so many files in the directory.
@@ -63,19 +65,25 @@ impl CsvFiles {
         if last == ALL {
             return Ok(());
         }
-        let mut names = self.names()?;
+        let mut names = self.names(&["csv"])?;
         names.retain(|name| *name > last);
         names.sort_unstable();
         let mut rows = Vec::new();
         for (index, name) in names.iter().enumerate() {
-            self.read(name, |row| {
-                rows.push(row);
-                if rows.len() < BATCH_ROWS {
-                    return Ok(());
-                }
-                write(&std::mem::take(&mut rows))?;
-                index.checked_sub(1).map_or(Ok(()), |done| state_file::replace(&progress, &names[done]).map_err(failed))
-            })?;
+            self.read(
+                name,
+                |_| None,
+                |row| {
+                    rows.push(row);
+                    if rows.len() < BATCH_ROWS {
+                        return Ok(());
+                    }
+                    write(&std::mem::take(&mut rows))?;
+                    index
+                        .checked_sub(1)
+                        .map_or(Ok(()), |done| state_file::replace(&progress, &names[done]).map_err(failed))
+                },
+            )?;
         }
         write(&rows)?;
         if !names.is_empty() {
@@ -99,7 +107,8 @@ impl CsvFiles {
         let stamp =
             jiff::Timestamp::from_second(loaded.mtime()).map_err(failed)?.strftime("%Y%m%dT%H%M%SZ").to_string();
         let saved = fs::read_to_string(history.join(ADDED)).ok().and_then(|text| text.parse::<i64>().ok());
-        let (since, names) = (saved.unwrap_or(0).max(changed_ns(&loaded)), self.names()?);
+        let (since, names) =
+            (saved.unwrap_or(0).max(changed_ns(&loaded)), self.names(&["csv", cdr::UNDECIDED_EXTENSION])?);
         let is_own = |name: &str| {
             let mut parts = name.rsplitn(3, '-').skip(1);
             parts.next().is_some_and(|time| time >= stamp.as_str()) && parts.next() == Some(&self.node)
@@ -115,38 +124,46 @@ impl CsvFiles {
             return Ok(false);
         }
         if let Some((latest, _)) = added.last() {
-            let mut rows = Vec::new();
+            let (mut rows, mut skipped) = (Vec::new(), 0);
             for (_, name) in &added {
-                self.read(name, |row| {
+                skipped += self.read(name, reformatted_column, |row| {
                     rows.push(row);
                     if rows.len() < BATCH_ROWS { Ok(()) } else { write(&std::mem::take(&mut rows)) }
                 })?;
             }
             write(&rows)?;
             state_file::replace(&history.join(ADDED), latest.to_string()).map_err(failed)?;
-            tracing::info!(files = added.len(), "history: loaded the CDR files that were added");
+            tracing::info!(files = added.len(), skipped, "history: loaded the CDR files that were added");
         }
         *state = Additions { seen: Vec::new(), rounds_to_wait: names.len() / FILES_PER_ROUND };
         Ok(true)
     }
 
-    fn names(&self) -> Result<Vec<String>> {
+    fn names(&self, extensions: &[&str]) -> Result<Vec<String>> {
         let entries = fs::read_dir(&self.folder).map_err(failed)?;
         let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-        Ok(names.filter(|name| Path::new(name).extension().is_some_and(|it| it == "csv")).collect())
+        Ok(names
+            .filter(|name| Path::new(name).extension().is_some_and(|it| extensions.iter().any(|known| it == *known)))
+            .collect())
     }
 
-    fn read(&self, name: &str, mut take: impl FnMut(Cdr) -> Result<()>) -> Result<()> {
+    /// Returns the number of skipped lines, which are unreadable or have a `faulty_column`.
+    fn read(
+        &self,
+        name: &str,
+        faulty_column: fn(&Cdr) -> Option<Column>,
+        mut take: impl FnMut(Cdr) -> Result<()>,
+    ) -> Result<u64> {
         let file = match fs::File::open(self.folder.join(name)) {
             // A collector has moved it meanwhile.
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(0),
             file => file.map_err(|error| failed(format!("{name}: {error}")))?,
         };
         let mut reader = csv::Reader::from_reader(file);
         let header = reader.headers().cloned().unwrap_or_default();
         let places = Column::ALL.map(|column| (column, header.iter().position(|name| name == column.name())));
-        let mut skipped = 0_u64;
-        for record in reader.records() {
+        let (mut skipped, mut first_fault) = (0_u64, None);
+        for (line, record) in (2_u64..).zip(reader.records()) {
             let row = match record {
                 Err(error) if error.is_io_error() => return Err(failed(format!("{name}: {error}"))),
                 Err(_) => Cdr::default(),
@@ -155,20 +172,77 @@ impl CsvFiles {
                     if column.kind() == Kind::Text { (self.escape)(value) } else { Cow::Borrowed(value) }
                 })),
             };
-            if is_storable(&row) {
-                take(row)?;
-            } else {
-                skipped += 1;
-            }
+            let fault = match faulty_column(&row) {
+                Some(column) => format!("`{}` is not written as Tandem writes it", column.name()),
+                None if !is_storable(&row) => {
+                    "it needs the header's columns, separated by commas, with `id` and `ended`".to_owned()
+                }
+                None => {
+                    take(row)?;
+                    continue;
+                }
+            };
+            skipped += 1;
+            first_fault.get_or_insert((line, fault));
         }
-        if skipped > 0 {
-            tracing::warn!(file = name, skipped, "history: a CDR file has unreadable lines; they are not loaded");
+        if let Some((line, fault)) = first_fault {
+            tracing::warn!(
+                file = name,
+                skipped,
+                line,
+                fault,
+                "history: a CDR file has unreadable lines; they are not loaded. Add the unedited file"
+            );
         }
-        Ok(())
+        Ok(skipped)
     }
 }
 
 /// Whether a row has the columns that place it in the history.
 pub(crate) fn is_storable(row: &Cdr) -> bool {
     !row.id().is_empty() && row.time(Column::Ended).is_some()
+}
+
+/// The first column that a spreadsheet may have reformatted or rounded. Such a row would be charged wrongly, and its
+/// original would then count as known.
+fn reformatted_column(row: &Cdr) -> Option<Column> {
+    Column::ALL.into_iter().find(|column| {
+        let (column, text) = (*column, row.get(*column));
+        let is_decimal = text.bytes().all(|byte| byte.is_ascii_digit() || b"-.".contains(&byte));
+        let is_intact = match (column, column.kind()) {
+            (Column::SellAmount | Column::BuyAmount, _) => {
+                is_decimal && text.split_once('.').is_some_and(|(_, fraction)| fraction.len() >= AMOUNT_DECIMALS)
+            }
+            (Column::CallerIn | Column::CalledIn | Column::CallerOut | Column::CalledOut | Column::CalledE164, _) => {
+                !(text.contains("E+") && text.replace(',', ".").parse::<f64>().is_ok())
+            }
+            (_, Kind::Decimal) => is_decimal,
+            (_, Kind::Integer) => row.integer(column).is_some(),
+            (_, Kind::Time) => row.time(column).is_some(),
+            (_, Kind::Boolean) => matches!(text, "true" | "false"),
+            (_, Kind::Text | Kind::Json) => true,
+        };
+        !text.is_empty() && !is_intact
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_that_a_spreadsheet_has_changed_are_named() {
+        for (column, original, changed) in [
+            (Column::SellAmount, "-0.020000", "-0,020000"),
+            (Column::BuyAmount, "0.002000", "0.00"),
+            (Column::Profit, "0.020000", "2.00E-02"),
+            (Column::Final, "true", "TRUE"),
+            (Column::DurationMs, "1584", "1,584"),
+            (Column::CalledIn, "+447700900201", "4.47701E+11"),
+            (Column::Answered, "2027-01-01T16:49:46.573Z", "01.01.2027 16:49"),
+        ] {
+            let found = [original, changed].map(|value| reformatted_column(&Cdr::default().with(&[(column, value)])));
+            assert_eq!(found, [None, Some(column)]);
+        }
+    }
 }

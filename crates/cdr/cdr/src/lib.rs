@@ -25,7 +25,7 @@ pub use conversation::{Conversation, erased_recordings};
 pub use error::Error;
 pub use facts::{Fact, Key, Measures};
 pub use incoming::Incoming;
-pub use merge::{merge, rank};
+pub use merge::{UNDECIDED_EXTENSION, merge, rank};
 pub use privacy::{ERASED, digits_to_erase};
 pub use row::Cdr;
 pub use search::{CALL_IDS, Filter, NUMBERS, Order, Outcome, Page, Position, SUFFIX_DIGITS, Search, digits};

@@ -6,6 +6,9 @@
 use crate::{Amount, Cdr, Charge, Column, Conversion, Terms};
 use serde_json::{Value, json};
 
+/// The extension of the CSV file in which a node that is cut off lists its observations. A collector of `*.csv` must
+/// not take them for CDRs.
+pub const UNDECIDED_EXTENSION: &str = "undecided";
 /// Two nodes see the same hangup at slightly different times. A difference up to this is not corrected.
 const TOLERANCE_MS: u64 = 1_000;
 /// The columns that make a row an attempt or a call. They are empty in a correction.
@@ -104,13 +107,18 @@ pub fn merge(known: &[Cdr], observed: &Cdr, lasting: impl Fn(u64) -> Option<Cdr>
     let Some(base) = of_leg().find(|row| is_part(row) && is_part(observed)) else {
         return Some(further_leg(known, observed));
     };
-    if of_leg().any(|row| shares(row, Column::Takeovers))
-        || matches!(evidence(observed), Evidence::None | Evidence::Decision)
-        || duration_ms(observed) <= TOLERANCE_MS
-    {
+    let part_ms = match evidence(observed) {
+        Evidence::Hangup | Evidence::LowerBound => duration_ms(observed),
+        // That node may have decided long after the other had taken the leg.
+        Evidence::Decision => {
+            duration_ms(observed).min(base.time(Column::Answered)?.0.saturating_sub(observed.time(Column::Answered)?.0))
+        }
+        Evidence::None => 0,
+    };
+    if of_leg().any(|row| shares(row, Column::Takeovers)) || part_ms <= TOLERANCE_MS {
         return None;
     }
-    let whole = lasting(duration_ms(latest(known, base)) + duration_ms(observed))?;
+    let whole = lasting(duration_ms(latest(known, base)) + part_ms)?;
     let end = [Column::EndedBy, Column::Reason].map(|column| (column, latest(known, base).get(column)));
     Some(correction(known, base, &whole.with(&end)))
 }

@@ -79,6 +79,9 @@ impl Outbox {
 
     fn export_visible(&self, waits: bool, mut pace: Pace) -> Result<u64, Error> {
         let mut files = self.files.lock();
+        if let Err(error) = self.write_undecided() {
+            tracing::warn!(%error, "cdr: failed to list the undecided CDRs in their file; the log still has them");
+        }
         self.pass_named()?;
         files.reader.skip_to(self.state().passed_by_files());
         // Leave rows that arrive during the export to the next one, or this one would never end.

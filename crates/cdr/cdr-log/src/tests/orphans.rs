@@ -444,3 +444,17 @@ fn small_step_of_the_wall_clock_is_not_billed_after_a_crash() {
     outbox.export_all(Pace::unthrottled()).expect("exports");
     assert_eq!(all(dir.path())[0]["duration_ms"], "3001");
 }
+
+#[test]
+fn a_node_that_is_cut_off_lists_its_ended_calls_outside_the_cdr_files() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let outbox = Outbox::open(options(dir.path())).expect("opens");
+    let path = dir.path().join(format!("{}.undecided", outbox.options.node));
+    (1..=2).for_each(|call| outbox.put_open(&Row { reason: "".into(), ..row(call, 1) }).expect("kept"));
+    outbox.defer(Box::new(Row { reason: "bye".into(), ..row(1, 1) })).expect("kept");
+    for (is_cut_off, lines) in [(true, Some(2)), (false, None)] {
+        outbox.is_cut_off.store(is_cut_off, std::sync::atomic::Ordering::Relaxed);
+        assert_eq!(outbox.export(Pace::unthrottled()).expect("exports"), 0);
+        assert_eq!(std::fs::read_to_string(&path).ok().map(|text| text.lines().count()), lines);
+    }
+}
