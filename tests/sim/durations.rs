@@ -47,8 +47,8 @@ pub(crate) fn compare(rows: &[Cdr], parties: &Parties) -> (usize, Vec<String>) {
         let end = if is_bye_delayed { *caller_end.max(callee_end) } else { hangup };
         let connected = end.saturating_sub(caller.connected.min(callee.connected));
         let most = connected.mul_f64(1.0 + FAST as f64 / 1e6) + tolerance;
-        // The time after the last audio need not be billed.
-        let least = callee.heard.min(hangup).saturating_sub(answer + tolerance);
+        // Time without audio need not be billed.
+        let least = callee.heard.min(hangup).saturating_sub(answer + callee.silence + tolerance);
         let correction = rows.iter().filter(|it| it.corrects == row.id).max_by_key(|it| it.attempt);
         let billed_ms = correction.map_or(row.duration_ms, |correction| correction.corrected_duration_ms);
         let billed = Duration::from_millis(billed_ms.unwrap_or_default());

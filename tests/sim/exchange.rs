@@ -1,7 +1,7 @@
 //! The user agents of one partner on one socket: a `testkit` agent per call, optionally behind NAT.
 
 use crate::event_log;
-use crate::parties::{Kind, Party, Talking, Unanswered};
+use crate::parties::{Kind, PREMIUM_NUMBER, Party, Talking, Unanswered};
 use crate::wire::Datagram;
 use bytes::Bytes;
 use primitives::clock::{Instant, Now, Wall};
@@ -171,7 +171,9 @@ impl Line {
         let target = self.agent.media_target().filter(|_| self.agent.is_talking());
         let (mut ended, mut talking) = (talking.ended.borrow_mut(), talking.up.borrow_mut());
         let Some(target) = target else {
-            let is_cut = seen.requests.contains(&Method::Bye) || seen.timeouts > 0;
+            // Fraud control may end a call before its parties have heard each other.
+            let is_fraud = seen.invite.as_ref().is_some_and(|invite| invite.uri().contains(PREMIUM_NUMBER));
+            let is_cut = !is_fraud && (seen.requests.contains(&Method::Bye) || seen.timeouts > 0);
             ended.extend(talking.remove(&port).map(|party| (call_id.to_owned(), (Party { is_cut, ..party }, now))));
             return;
         };
@@ -182,6 +184,7 @@ impl Line {
             connected: now,
             signalled: now,
             heard: now,
+            silence: std::time::Duration::ZERO,
             gives_up: false,
             peer: None,
             invited,

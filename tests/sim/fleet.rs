@@ -259,9 +259,9 @@ impl Running {
     }
 
     /// Whether nothing of a call is left: no channel and no port.
-    pub(crate) fn is_at_rest(&self) -> bool {
+    pub(crate) fn is_at_rest(&self, undecided: usize) -> bool {
         self.parts.relay.gauges().sessions == 0
-            && self.parts.calls.replicas() == 0
+            && self.parts.calls.replicas() <= undecided
             && self.parts.trunks.standings(&self.tables.view()).iter().all(|standing| standing.used == 0)
     }
 

@@ -19,6 +19,9 @@ use std::time::Duration;
 /// How long a party may be without audio and BYE on a healthy network: after a takeover a phone behind NAT is
 /// given 90 s to register again.
 pub(crate) const STRANDED: Duration = Duration::from_secs(100);
+/// What the thief calls.
+pub(crate) const PREMIUM_NUMBER: &str = "8821300000";
+
 /// Shorter than on a real node, so that partitions outlast it.
 const MEDIA_TIMEOUT: Duration = Duration::from_secs(15);
 /// When a party hangs up by itself whose call died with its node.
@@ -39,6 +42,8 @@ pub(crate) struct Party {
     pub(crate) signalled: Duration,
     /// When it last had audio, or was connected.
     pub(crate) heard: Duration,
+    /// For how long it had none before that.
+    pub(crate) silence: Duration,
     /// Makes its user agent hang up.
     pub(crate) gives_up: bool,
     /// The Call-ID of the party that it last heard.
@@ -123,6 +128,8 @@ pub(crate) struct Parties {
     deaths: BTreeMap<IpAddr, Duration>,
     /// When the network was last impaired.
     impaired: Duration,
+    /// The time of the previous look.
+    looked: Duration,
     /// The periods in which the network was impaired or a node was down.
     troubles: Vec<Range<Duration>>,
 }
@@ -145,10 +152,12 @@ impl Parties {
     }
 
     /// The calls that failed or were hung up although no party wanted that, and their nodes reached both parties.
-    pub(crate) fn harmed(&self, now: Duration) -> Vec<String> {
+    pub(crate) fn harmed(&self, now: Duration, rows: &[tests::Cdr]) -> Vec<String> {
         let (ended, unanswered) = (self.talking.ended.borrow(), self.talking.unanswered.borrow());
         let is_harmed = |(party, end): &&(Party, Duration)| {
-            let peer = party.peer.as_ref().and_then(|peer| ended.get(peer));
+            // Only its row shows for which caller a leg without audio was dialled.
+            let caller = || rows.iter().find(|row| row.egress_call_id == party.call_id).map(|row| &row.ingress_call_id);
+            let peer = party.peer.as_ref().or_else(caller).and_then(|peer| ended.get(peer));
             let mut both = std::iter::once(party).chain(peer.map(|(peer, _)| peer));
             let is_excused = |it: &Party| {
                 it.kind == Kind::Thief || it.nodes.iter().any(|node| self.had_outage(*node, &(it.invited..*end)))
@@ -191,6 +200,7 @@ impl Parties {
         let mut faults = Vec::new();
         for (port, party) in self.talking.up.borrow_mut().iter_mut() {
             if let Some(peer) = self.hearing.get(port) {
+                party.silence += self.looked.saturating_sub(party.heard);
                 (party.heard, party.peer) = (now, Some(peer.clone()));
             }
             let silence = now.saturating_sub(party.heard.max(self.impaired));
@@ -205,6 +215,7 @@ impl Parties {
                 faults.push(format!("neither audio nor a BYE for {STRANDED:?}: {party:?}"));
             }
         }
+        self.looked = now;
         faults.truncate(3);
         faults
     }
@@ -233,7 +244,11 @@ impl Parties {
                 }
                 self.sessions.insert(key, (heard, timeouts));
                 let last = self.last_packets.entry((local[0], remote_ports[0])).or_default();
-                *last = [0, 1].map(|side| senders[side].map(|_| now).or(last[side]));
+                // A party sends from its answer on, which may be between two looks.
+                let first = |side: usize| {
+                    talking.get(&remote_ports[side]?).filter(|it| it.target == local[side]).map(|it| it.signalled)
+                };
+                *last = [0, 1].map(|side| senders[side].map(|_| now).or(last[side].max(first(side))));
                 if awaits_quiet {
                     running.emit_media_event(id, relay::Event::Quiet(last.map(|last| Some(now - last?))));
                 }

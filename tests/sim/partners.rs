@@ -243,7 +243,7 @@ pub(crate) async fn thief(nodes: Vec<SocketAddr>, load: Rc<Load>, talking: Talki
             callers.work(Some(next), &load).await;
         }
         if load.is_stealing.get() {
-            callers.call(&load, Agent::new(at, *node, load.script()), Kind::Thief, "8821300000");
+            callers.call(&load, Agent::new(at, *node, load.script()), Kind::Thief, crate::parties::PREMIUM_NUMBER);
         }
     }
     Ok(())

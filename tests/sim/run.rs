@@ -266,7 +266,7 @@ impl Run<'_> {
         }
         // A run that has stopped early leaves calls ringing.
         if self.faults.is_empty() {
-            self.faults.extend(self.parties.harmed(self.sim.elapsed()));
+            self.faults.extend(self.parties.harmed(self.sim.elapsed(), &records::rows(&folder)));
         }
         let rows = records::rows(&folder);
         self.faults.extend(records::duplicates(&rows, keeps_all));
@@ -370,7 +370,9 @@ impl Run<'_> {
     /// Whether every call comes to its end, at the nodes and at its parties, and leaves nothing behind.
     fn rests(&mut self) -> bool {
         self.within(STRANDED + SILENCE, "no call has left anything behind", |run| {
-            run.parties.talking.up.borrow().is_empty() && run.fleet.up().all(|(_, node)| node.is_at_rest())
+            // An undecided call keeps its replica until its node returns.
+            let undecided = run.fleet.up().map(|(_, node)| node.parts.calls.undecided_len()).sum();
+            run.parties.talking.up.borrow().is_empty() && run.fleet.up().all(|(_, node)| node.is_at_rest(undecided))
         })
     }
 

@@ -179,6 +179,12 @@ impl Calls {
         self.replication.kept.len()
     }
 
+    /// The number of calls of silent nodes whose takeover this node has postponed.
+    #[must_use]
+    pub fn undecided_len(&self) -> usize {
+        self.takeover.postponed.len()
+    }
+
     /// Whether this node controls an active emergency call. Visits every call.
     pub(crate) fn has_emergency_call(&self) -> bool {
         let mut calls = (0..self.directory.parts()).flat_map(|part| self.directory.part(part));

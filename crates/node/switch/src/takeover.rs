@@ -215,6 +215,8 @@ impl Takeover {
         let records = &here.effects.records;
         // An ended call lingers here for a while, even if its CDRs were left to another node.
         let has = |call| carried(here, call).is_some_and(|it| !it.slot().has_ended() || !records.has_passed_on(call));
+        // A call with orphaned rows here has gone on elsewhere, so its replica is still needed.
+        let has_finished = |call| records.has_taken(call) && records.has_published(call);
         let in_doubt =
             |call| here.directory.find(call).is_some_and(|it| it.slot().is_in_doubt(here.cluster.incarnation()));
         for call in calls.iter().copied() {
@@ -222,7 +224,7 @@ impl Takeover {
                 known.postponed.push(call);
                 known.linked.extend(self.postponed.linked(call));
                 known.undecided.push(call);
-            } else if self.claims.has(call) || has(call) || records.has_taken(call) {
+            } else if self.claims.has(call) || has(call) || has_finished(call) {
                 known.taken.push(call);
             } else if here.replication.kept.knows(call, asker) || in_doubt(call) {
                 known.undecided.push(call);

@@ -51,8 +51,13 @@ impl Call {
         };
         core.take_room();
         let is_remote = |side| core.leg(side).is_some_and(|leg| !leg.gone && !leg.is_local() && !core.is_linked(side));
-        let (watch, quiet) =
-            (call.audio_watch_mut(), SIDES.map(|side| quiet[side.index()].filter(|_| is_remote(side))));
+        let watch = call.audio_watch_mut();
+        // A party may be cut off before its first packet.
+        let unheard = Some(now.mono.since(*watch.began.get_or_insert(now.mono))).filter(|_| quiet != [None; 2]);
+        let (has_both, quiet) = (
+            SIDES.into_iter().all(|side| quiet[side.index()].is_some() || !is_remote(side)),
+            SIDES.map(|side| quiet[side.index()].or(unheard).filter(|_| is_remote(side))),
+        );
         let absent = [0, 1].map(|at| {
             quiet[at].map(|quiet| {
                 if now.mono < watch.listens_until[at] {
@@ -68,7 +73,7 @@ impl Call {
         if !(was_interrupted && watch.is_interrupted) {
             watch.last = ago(now, longest.unwrap_or_default());
         }
-        watch.is_proved = longest.is_some_and(|longest| watch.is_proved || longest < PROOF_AGE);
+        watch.is_proved = longest.is_some_and(|longest| watch.is_proved || has_both && longest < PROOF_AGE);
         // A plain relay that receives nothing also sends nothing, so it need not know where the parties are.
         let is_idle = quiet.iter().all(|quiet| *quiet >= Some(INTERRUPTION)) && core.media.services.is_none();
         let is_probing = core.tx.clients.iter().any(|it| it.purpose == Purpose::StillWaits && it.is_needed());
@@ -98,7 +103,11 @@ impl Call {
     /// Stops the billed time of a relayed call at the start of this node's stall, until its audio returns.
     pub fn note_stall(&mut self, now: Now, began: Instant) {
         let is_relayed = self.is_relayed();
-        if let Some(watch) = self.state.answered_mut().filter(|_| is_relayed).map(Connected::audio_watch_mut)
+        if let Some(watch) = self
+            .state
+            .answered_mut()
+            .filter(|call| is_relayed && call.answered <= began)
+            .map(Connected::audio_watch_mut)
             && !std::mem::replace(&mut watch.is_interrupted, true)
         {
             watch.last = ago(now, now.mono.since(began));

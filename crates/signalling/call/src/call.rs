@@ -243,6 +243,12 @@ impl Call {
         self.core.caller.as_ref().is_some_and(|caller| caller.has_dialog)
     }
 
+    /// Whether a restored call had sent no INVITE that was still pending.
+    #[must_use]
+    pub fn was_waiting_to_dial(&self) -> bool {
+        self.undone.as_ref().is_none_or(|undone| undone.invites.is_empty())
+    }
+
     /// Delays the session refreshes that are due, for a node that may originate no request. Call it before each
     /// [`Self::handle_timeout`], so that the call keeps forwarding requests and metering credit.
     pub fn delay_refreshes(&mut self, now: Now) {

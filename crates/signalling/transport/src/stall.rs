@@ -26,6 +26,9 @@ const STALE_WINDOW: Duration = Duration::from_millis(200);
 /// taken over its calls.
 const UNSURE: Duration = Duration::from_secs(15);
 
+/// How long after a stall its start is reported. A lease that is lost later was not lost through it.
+const RECENT_STALL: Duration = Duration::from_secs(2);
+
 /// The stall detector.
 #[derive(Default)]
 pub struct Stall {
@@ -86,7 +89,7 @@ impl Stall {
     /// When the process stopped running, if a tick has just noticed a stall.
     pub fn recent_start(&self, now: Instant) -> Option<Instant> {
         let [woken, began] = [&self.woken, &self.began].map(|time| Instant::from_micros(time.load(Ordering::Acquire)));
-        (woken != Instant::ORIGIN && now.since(woken) < UNSURE).then_some(began)
+        (woken != Instant::ORIGIN && now.since(woken) < RECENT_STALL).then_some(began)
     }
 
     /// Records a timer tick; call it many times per second. Returns whether the process may have stalled without the

@@ -476,7 +476,10 @@ async fn take_over_unless_ended(here: Arc<Calls>, id: CallId, delay: Duration) {
         let mut call = restore(&here, &entry, now);
         if !call.is_answered() {
             let is_running = here.takeover.health.is_running(former.node) == Some(true);
-            return (is_running || probes::has_progressed(&here, &call, &found).await).then_some(Stage::Outdated);
+            // Its node may still dial or refuse it, and a caller without a dialog cannot be asked about that.
+            let is_undialled = call.was_waiting_to_dial() && !call.caller_has_dialog();
+            return (is_running || is_undialled || probes::has_progressed(&here, &call, &found).await)
+                .then_some(Stage::Outdated);
         }
         tokio::time::sleep(delay).await;
         (here.cluster.holds_lease(supervise::now().mono) && probes::has_ended(&here, &mut call, &found).await)

@@ -24,6 +24,7 @@ pub(super) fn follow(here: &Arc<Calls>, now: Instant) {
         + here.takeover.postponed.len()
         + if is_leased { 0 } else { records.deferred_len() + here.holding_cdrs() };
     metrics::gauge!("tandem_cdr_undecided").set(f64::from(u32::try_from(undecided).unwrap_or(u32::MAX)));
+    records.set_cut_off(!is_leased);
     records.merge_observations(Arc::clone(here) as _);
 }
 

@@ -12,6 +12,8 @@ pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct AudioWatch {
     /// When both parties were last present.
     pub(crate) last: Now,
+    /// The time of the first report.
+    pub(crate) began: Option<Instant>,
     pub(crate) is_interrupted: bool,
     pub(crate) is_proved: bool,
     /// Another node has taken a party over.

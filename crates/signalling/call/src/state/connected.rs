@@ -22,6 +22,8 @@ use std::time::Duration;
 
 /// How long after the answer an RTP timeout is ignored, because it may stem from silence during ringing.
 const RANG: Duration = Duration::from_secs(10);
+/// How much longer than usual a BYE is retransmitted to a party that a partition may have cut off.
+const PARTITION_BYE_EXTENSION: Duration = Duration::from_secs(90);
 
 impl Connected {
     /// Whether the call was answered so recently that an RTP timeout may stem from the ringing phase and should be
@@ -251,7 +253,7 @@ impl Connected {
         let ending = Ending::new(200, q850, EndedBy::Switch, reason);
         // A node without a lease holds back the BYEs and all later effects, and may drop the call without them.
         Clearing::note_end(core, env, &self, None, &ending);
-        Clearing::release(core, env, &self, None, &ending, ByeReason::cause(q850))
+        self.release(core, env, &ending, ByeReason::cause(q850))
     }
 
     /// Ends the call on the switch's initiative, for example at an operator's request. The BYEs carry `reason` as text,
@@ -262,6 +264,18 @@ impl Connected {
         if !core.has_run_dry {
             Clearing::note_end(core, env, &self, None, &ending);
         }
-        Clearing::release(core, env, &self, None, &ending, why)
+        self.release(core, env, &ending, why)
+    }
+
+    fn release(&self, core: &mut Core, env: &Env<'_>, ending: &Ending, why: ByeReason) -> State {
+        let state = Clearing::release(core, env, self, None, ending, why);
+        if self.audio_watch().is_some_and(|watch| watch.is_interrupted) {
+            core.tx
+                .clients
+                .iter_mut()
+                .filter(|it| it.method == Method::Bye)
+                .for_each(|bye| bye.prolong(PARTITION_BYE_EXTENSION));
+        }
+        state
     }
 }

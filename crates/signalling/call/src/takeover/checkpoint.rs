@@ -197,14 +197,16 @@ pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) 
             did_account: caller.did_owner.as_ref().map(|owner| owner.name.to_string()).unwrap_or_default(),
             siprec: StoredSiprec::of_call(core),
             caller_lacks_dialog: state.answered().is_none() && !caller.has_dialog,
-
-            confirmed_ms: state.answered().and_then(|call| {
-                let interrupted = || Some(call.audio_watch()?.interrupted_at()?.mono);
-                Some(millis(moving.and_then(Moving::unconfirmed_since).or_else(interrupted)?.since(call.answered)))
-            }),
+            confirmed_ms: state.answered().and_then(|call| confirmed_ms(call, moving)),
             ..Extension::default()
         },
     }))
+}
+
+/// The milliseconds from the answer to the last sign of both parties. `None` if the call is not in doubt.
+fn confirmed_ms(call: &Connected, moving: Option<&Moving>) -> Option<u64> {
+    let interrupted = || Some(call.audio_watch()?.interrupted_at()?.mono);
+    Some(millis(moving.and_then(Moving::unconfirmed_since).or_else(interrupted)?.since(call.answered)))
 }
 
 pub(crate) fn caller_part(core: &Core, caller: &Caller) -> CallerPart {
