@@ -10,7 +10,7 @@ macro_rules! convert {
 ($type:ty, HangUpReply) => { $crate::convert_fields!($type, HangUpReply, found); };
 ($type:ty, GetUnbilledRequest) => { $crate::convert_fields!($type, GetUnbilledRequest, accounts); };
 ($type:ty, GetUnbilledReply) => { $crate::convert_fields!($type, GetUnbilledReply, accounts); };
-($type:ty, Call) => { $crate::convert_fields!($type, Call, id state ingress_trunk egress_trunk ingress_account egress_account ingress_user egress_user caller called caller_out called_out destination payers emergency recording started answered seconds setup_seconds codec attempts node site ended sip_code q850 ended_by reason ladder left_out media moves missing transferred_to audio_fault audio_diagnosis departed_accounts); };
+($type:ty, Call) => { $crate::convert_fields!($type, Call, id state ingress_trunk egress_trunk ingress_account egress_account ingress_user egress_user caller called caller_out called_out destination payers emergency recording started answered seconds setup_seconds codec attempts node site ended sip_code q850 ended_by reason ladder left_out media moves missing transferred_to audio_fault audio_diagnosis departed_accounts remaining_account); };
 ($type:ty, TraceStep) => { $crate::convert_fields!($type, TraceStep, at unix_us node leg way what kind party method transport local remote repeats last_unix_us sdp length message message_base64); };
 ($type:ty, MediaSide) => { $crate::convert_fields!($type, MediaSide, node side packets lost jitter_ms mos payload_type silent_ms downstream_loss_percent round_trip_ms dscp); };
 ($type:ty, CallMove) => { $crate::convert_fields!($type, CallMove, at from to why); };
@@ -22,7 +22,7 @@ macro_rules! convert {
 ($type:ty, CountDependentCalls) => { $crate::convert_fields!($type, CountDependentCalls, ); };
 ($type:ty, DependentCalls) => { $crate::convert_fields!($type, DependentCalls, calls in_progress); };
 ($type:ty, EmergencyCallbacks) => { $crate::convert_fields!($type, EmergencyCallbacks, callbacks); };
-($type:ty, EmergencyCallback) => { $crate::convert_fields!($type, EmergencyCallback, number remaining_seconds party); };
+($type:ty, EmergencyCallback) => { $crate::convert_fields!($type, EmergencyCallback, number remaining_seconds party device); };
 ($type:ty, BridgeMessage) => { $crate::convert_fields!($type, BridgeMessage, from to tried report audio); };
 ($type:ty, BridgeReport) => { $crate::convert_fields!($type, BridgeReport, join account is_by_staff is_listener status reason paused applied notice is_emergency successors is_moving); };
 ($type:ty, TakeoverMessage) => { $crate::convert_fields!($type, TakeoverMessage, keep inherit hand_over substitute ended find locate find_invites times); };

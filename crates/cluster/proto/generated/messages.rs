@@ -182,6 +182,8 @@ pub struct Call {
     pub audio_diagnosis: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "42")]
     pub departed_accounts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "43")]
+    pub remaining_account: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// One entry of a SIP trace: a message or a decision.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -377,6 +379,9 @@ pub struct EmergencyCallback {
     /// The caller that presented the number, as `user:NAME` or `trunk:NAME`.
     #[prost(string, tag = "3")]
     pub party: ::prost::alloc::string::String,
+    /// The source address and port of its device.
+    #[prost(string, tag = "4")]
+    pub device: ::prost::alloc::string::String,
 }
 /// From one call to another that shares a bridge with it. Since protocol 16.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

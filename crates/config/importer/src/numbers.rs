@@ -150,6 +150,9 @@ impl List for NumberList {
                     _ => {}
                 }
             }
+            if row.in_service() && row.account == was.account {
+                row.texts_to.clone_from(&was.texts_to);
+            }
             if row.to == was.to && row.account == was.account {
                 row.original_to.clone_from(&was.original_to);
             }
@@ -324,6 +327,7 @@ impl NumberForm {
             location: None,
             recording: None,
             original_to: None,
+            texts_to: None,
             open_length: open_length?.unwrap_or(false),
             label: label?.map(Name::from).or_else(|| self.label.clone()),
             status: if self.stock { NumberStatus::Free } else { NumberStatus::Active },

@@ -107,6 +107,9 @@ impl List for UserList {
                 user.ha1.clone_from(&was.ha1);
                 user.realm.clone_from(&was.realm);
             }
+            if user.ha1 == was.ha1 {
+                user.devices.clone_from(&was.devices);
+            }
             user.external_id.clone_from(&was.external_id);
             // Settings that have no column are kept.
             user.digest = was.digest;
@@ -261,6 +264,7 @@ impl UserForm {
             max_rate: None,
             forwarding: None,
             media: None,
+            devices: Vec::new(),
         };
         Ok((user, password.is_some()))
     }

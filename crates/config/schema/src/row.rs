@@ -199,6 +199,17 @@ pub(crate) fn all_columns() -> &'static [&'static Column] {
 }
 
 impl Row {
+    /// The extension of a user, queue or room.
+    #[allow(clippy::wildcard_enum_match_arm, reason = "other rows have no single extension")]
+    pub(crate) fn extension(&self) -> Option<&crate::rows::Extension> {
+        match self {
+            Self::User(row) => row.extension.as_ref(),
+            Self::Queue(row) => row.extension.as_ref(),
+            Self::Room(row) => row.extension.as_ref(),
+            _ => None,
+        }
+    }
+
     /// The row's keys as TOML, and the protocol versions that it needs.
     pub(crate) fn output(&self) -> Output {
         let (kind, mut output) = (self.key().kind(), Output::default());

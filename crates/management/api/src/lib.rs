@@ -89,7 +89,7 @@ pub use operations::{
 };
 pub use principal::{Author, Principal, Role, Scope, UNNAMED_TOKEN};
 pub use problem::Problem;
-pub use provisioning::{Resynced, SetupLink, SetupLinks};
+pub use provisioning::{Resynced, SetupLink, SetupLinks, SetupQuery};
 pub use queues::{
     Participant, ParticipantChange, QueueAgent, QueueCaller, QueueStatistics, QueueStatus, QueueWaits, RoomStatus,
 };

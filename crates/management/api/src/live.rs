@@ -127,6 +127,9 @@ pub struct Call {
     /// They can no longer see or control it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub departed_accounts: Vec<String>,
+    /// The account of a called party that has stayed through a transfer of its caller.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remaining_account: Option<String>,
     /// Whether it is a live emergency call.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub emergency: bool,
@@ -200,7 +203,9 @@ impl Call {
     /// Whether the caller or the callee belongs to this account.
     #[must_use]
     pub fn involves(&self, account: &str) -> bool {
-        [&self.ingress_account, &self.egress_account].into_iter().any(|party| party.as_deref() == Some(account))
+        [&self.ingress_account, &self.egress_account, &self.remaining_account]
+            .into_iter()
+            .any(|party| party.as_deref() == Some(account))
     }
 
     /// The call as this account may see it; `None` if it has no party in it. Fields are copied one by one, so that a new
@@ -227,6 +232,7 @@ impl Call {
             ended_by,
             ..Self::default()
         };
+        seen.egress_account = self.remaining_account.filter(|remaining| remaining == account);
         if self.egress_account.as_deref() == Some(account) {
             (seen.egress_account, seen.egress_trunk, seen.egress_user) =
                 (self.egress_account, self.egress_trunk, self.egress_user);

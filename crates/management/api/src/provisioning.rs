@@ -3,10 +3,19 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// What setup links are created for.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetupQuery {
+    /// The name of the device, such as `desk`. Without it, the user's own password is replaced and all devices are
+    /// removed.
+    pub device: Option<String>,
+}
+
 /// A SIP user's new setup links. Each link reveals the password.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct SetupLinks {
-    /// The user's new password, for phones that are configured manually.
+    /// The new password, for phones that are configured manually.
     pub password: String,
     /// One link per template. They are not shown again, and work until the password changes.
     pub links: Vec<SetupLink>,

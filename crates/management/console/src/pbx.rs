@@ -48,6 +48,7 @@ pub(crate) fn pages() -> Vec<Page> {
         twice(Kind::User, paths!("/new/phone"), row),
         twice(Kind::User, paths!("/phones/{id}"), row),
         twice(Kind::User, paths!("/phones/{id}/setup"), |_, path| vec![Page::post(path, provisioning::create)]),
+        twice(Kind::User, paths!("/phones/{id}/remove-device"), |_, path| vec![Page::post(path, provisioning::remove)]),
         twice(Kind::User, paths!("/phones/{id}/resync"), |_, path| vec![Page::post(path, provisioning::resync)]),
         twice(Kind::Group, paths!("/new/group"), row),
         twice(Kind::Group, paths!("/groups/{id}"), row),

@@ -66,6 +66,7 @@ pub struct Control {
     admission: Option<crate::Admission>,
     /// The database that replaces the embedded CDR store, if one is configured.
     external_store: OnceLock<Arc<dyn cdr::Store>>,
+    backup_parts: Vec<backup::Part>,
     backup_jobs: parking_lot::Mutex<Option<Arc<crate::BackupJobs>>>,
     uptime: parking_lot::Mutex<availability::Uptime>,
     /// Notified once per second with the update of the gauges, which spares an idle node a timer.
@@ -93,6 +94,7 @@ impl Control {
         let peers = Peers::new(Arc::clone(&parts));
         Ok(Self {
             peers,
+            backup_parts: copies::backup_parts(),
             parts,
             local,
             admission: None,

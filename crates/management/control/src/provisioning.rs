@@ -33,9 +33,8 @@ fn templates(tables: &Tables) -> BTreeMap<&str, &str> {
     BUILT_IN.into_iter().chain(tables.templates().values().map(|row| (&*row.name, &*row.content))).collect()
 }
 
-/// Some phones store no more than 20 characters.
 fn password_of(secret: &str) -> String {
-    format!("{:.20}", hash(secret.as_bytes()))
+    hash(secret.as_bytes()).to_string()[..schema::Device::PASSWORD_CHARS].to_owned()
 }
 
 /// The user whose phones `audience` wants to set up, if it may.
@@ -48,24 +47,65 @@ fn user_for(tables: &Tables, audience: &Audience, name: &str) -> Result<Arc<User
     Ok(Arc::clone(user))
 }
 
-/// Gives a user a new password, and returns the links below the URL `origin` that contain it.
+/// The patch that gives a user's `device` this `password`, or removes it without one.
+fn device_patch(user: &User, device: &str, password: Option<&str>) -> serde_json::Value {
+    let others = user.devices.iter().filter(|other| *other.name != *device).map(|other| json!({ "name": other.name }));
+    json!({ "device": Vec::from_iter(others.chain(password.map(|it| json!({ "name": device, "password": it })))) })
+}
+
+/// Applies `patch` to the user, unless that has changed since `tables`.
+async fn edit(
+    handle: &Handle,
+    tables: &Tables,
+    (audience, by): (Audience, Signature),
+    name: &str,
+    patch: serde_json::Value,
+) -> Result<(), Problem> {
+    let key = RowKey::User(name.into());
+    let if_match = patch.get("device").and_then(|_| tables.show(&key, &audience)).map(|shown| shown.etag);
+    let edits =
+        Edits { edits: vec![Edit { action: Action::Patch(key, patch), if_match }], audience, ..Edits::default() };
+    handle.edit(EditRequest { edits, dry_run: false, by }, None).await?;
+    Ok(())
+}
+
+/// Revokes the password, the links and the registration of one of a user's devices.
+///
+/// # Errors
+/// As [`create_links`], or the user has no such device.
+pub async fn remove_device(
+    handle: &Handle,
+    by: (Audience, Signature),
+    name: &str,
+    device: &str,
+) -> Result<(), Problem> {
+    let view = handle.view();
+    let user = user_for(view.tables(), &by.0, name)?;
+    if user.devices.iter().all(|known| *known.name != *device) {
+        return Err(
+            Problem::new(404, format!("user {name} has no device {device:?}")).hint("see the user's `device` list")
+        );
+    }
+    edit(handle, view.tables(), by, name, device_patch(&user, device, None)).await
+}
+
+/// Gives a user or its `device` a new password, and returns the links below the URL `origin` that contain it.
 ///
 /// # Errors
 /// The user is unknown, `audience` may not change its password, or the cluster has no quorum.
 pub async fn create_links(
     (handle, plane): (&Handle, &dyn ControlPlane),
     (audience, by): (Audience, Signature),
-    name: &str,
+    (name, device): (&str, Option<&str>),
     origin: &str,
 ) -> Result<SetupLinks, Problem> {
     let view = handle.view();
     let user = user_for(view.tables(), &audience, name)?;
     let secret = format!("{:.32}", random_secret());
     let password = password_of(&secret);
-    let action = Action::Patch(RowKey::User(user.name.clone()), json!({ "password": password }));
-    let edits = Edits { edits: vec![Edit { action, if_match: None }], audience, ..Edits::default() };
-    let is_provider = !matches!(edits.audience, Audience::Customer(_));
-    handle.edit(EditRequest { edits, dry_run: false, by }, None).await?;
+    let patch = device.map_or_else(|| json!({ "password": password }), |it| device_patch(&user, it, Some(&password)));
+    let is_provider = !matches!(audience, Audience::Customer(_));
+    edit(handle, view.tables(), (audience, by), name, patch).await?;
 
     let path = PATH.replace("{user}", &user.name).replace("{secret}", &secret);
     let link = |template: &str| SetupLink {
@@ -92,7 +132,8 @@ pub fn file(
         let account = user.domain().and(user.account.as_ref()).and_then(|account| tables.accounts().get(account));
         let realm = account.and_then(|account| account.realm.as_deref()).or(user.domain()).unwrap_or(schema::REALM);
         // Hashed again, so that the time of the comparison reveals nothing of the stored value.
-        hash(Ha1::of_password(user.login(), realm, &password).md5.as_bytes()) == hash(user.ha1.md5.as_bytes())
+        let given = hash(Ha1::of_password(user.login(), realm, &password).md5.as_bytes());
+        user.secrets().any(|secret| hash(secret.md5.as_bytes()) == given)
     };
     let user = tables.users().get(name).filter(is_valid).ok_or_else(|| {
         Problem::new(404, "this setup link is not valid").hint("create a new one; a link ends with its password")

@@ -46,7 +46,7 @@ impl Call {
     /// Handles the relay's report of how long each side has been `quiet`.
     pub fn watch_audio(&mut self, cx: &Context<'_>, now: Now, quiet: [Option<Duration>; 2], node: Connectivity) {
         let (core, env) = (&mut self.core, &Env::new(cx, now));
-        let Some(call) = self.state.answered_mut().filter(|_| self.moving.is_none() && !core.has_run_dry) else {
+        let Some(call) = self.state.answered_mut().filter(|_| self.moving.is_none() && !core.end.has_run_dry) else {
             return;
         };
         core.take_room();
@@ -128,7 +128,7 @@ impl Call {
 
     /// Ends the open rows of a call that this node is about to give up at its last audio.
     pub fn stop_billing(&mut self, cx: &Context<'_>, now: Now) {
-        if let Some(call) = self.state.answered().filter(|_| self.moving.is_none() && !self.core.has_run_dry) {
+        if let Some(call) = self.state.answered().filter(|_| self.moving.is_none() && !self.core.end.has_run_dry) {
             call.stop_rows(&mut self.core, &Env::new(cx, now));
         }
     }

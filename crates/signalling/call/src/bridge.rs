@@ -32,7 +32,7 @@ const UNKNOWN: (u16, &str) = (481, "no call to join");
 
 /// The caller's Join header. It never keeps a call from reaching an emergency number.
 pub(crate) fn header(core: &Core) -> Option<&str> {
-    core.invite.as_ref()?.get_other("Join").filter(|_| !core.is_emergency())
+    core.setup.invite.as_ref()?.get_other("Join").filter(|_| !core.is_emergency())
 }
 
 /// Asks the call that the Join header names to admit the caller. Fails with the status and the CDR reason.
@@ -85,8 +85,8 @@ pub(crate) fn has_caller_left(core: &Core, call: &Connected, account: &str) -> b
 /// Whether the call goes on without the party on `side`. Unless that is being replaced anyway, this asks for a
 /// [`stand_in`].
 pub(crate) fn continue_without(core: &mut Core, call: &mut Connected, side: MediaSide) -> bool {
-    if core.transfer.is_none() && !core.is_leaving(side) && can_stand_in(core, side) {
-        core.transfer = Some(Transfer::new(side, None, None));
+    if core.change.transfer.is_none() && !core.is_leaving(side) && can_stand_in(core, side) {
+        core.change.transfer = Some(Transfer::new(side, None, None));
         call.early_end.get_or_insert_default().is_wait_free = true;
     }
     core.is_leaving(side)
@@ -132,7 +132,7 @@ fn admit(
     let (member, maker) = (Member::new([core.id, from], side, request.clone(), env.now.mono), core.key_maker(env));
     core.media = core.media.clone().with_member(member, maker).ok_or((488, "joined call cannot be mixed"))?;
     core.media.move_to(&mut core.out, core.media.ports.clone());
-    core.reinvite = core
+    core.change.reinvite = core
         .media
         .held_party()
         .filter(|_| core.media.has_company())
@@ -162,13 +162,13 @@ fn any_party(core: &Core, call: Option<&Connected>, request: &BridgeReport) -> R
 
 /// Like [`is_stable`]. The ringing of a menu or queue does not count while it has left the relay unchanged.
 fn can_admit(core: &Core) -> bool {
-    let is_ringing = core.is_program_dialling() && core.transfer.as_ref().is_some_and(|it| it.ports.is_none());
+    let is_ringing = core.is_program_dialling() && core.change.transfer.as_ref().is_some_and(|it| it.ports.is_none());
     is_stable(core) || (is_ringing && !core.resources.is_anchoring() && !refer::is_busy(core))
 }
 
 /// Whether no transfer or negotiation is under way, so that the relay can be configured from the stored SDP.
 fn is_stable(core: &Core) -> bool {
-    core.transfer.is_none() && core.media.open_offer().is_none() && !refer::is_busy(core)
+    core.change.transfer.is_none() && core.media.open_offer().is_none() && !refer::is_busy(core)
 }
 
 /// Follows the other calls of the bridge, and ends a call whose party is left alone. `call` is as in [`on_report`].

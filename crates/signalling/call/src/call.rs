@@ -198,18 +198,18 @@ impl Call {
     /// CDR records the end time, so charging ends even if this node has no lease and cannot send BYE.
     fn pay(&mut self, env: &Env<'_>) -> bool {
         let (core, state) = (&mut self.core, &mut self.state);
-        let Some(call) = state.answered_mut().filter(|_| !core.has_run_dry) else { return false };
+        let Some(call) = state.answered_mut().filter(|_| !core.end.has_run_dry) else { return false };
         if core.has_emergency_service() {
             call.postpone_limits(env.now.mono);
         }
-        core.has_run_dry = call.pay(core, env);
-        if core.has_run_dry {
+        core.end.has_run_dry = call.pay(core, env);
+        if core.end.has_run_dry {
             let ending = Ending::new(200, 16, EndedBy::Switch, NO_CREDIT);
             Clearing::note_end(core, env, call, None, &ending);
             core.resources.free_media(&mut core.out);
             SIDES.into_iter().for_each(|side| linked_silence::report_cut_off(core, env, side));
         }
-        core.has_run_dry
+        core.end.has_run_dry
     }
 
     /// Makes [`Self::take_over`] reject an unanswered call and cancel its INVITEs, instead of routing it again.
@@ -260,7 +260,7 @@ impl Call {
     /// known to relay the call's media.
     pub fn take_over(&mut self, cx: &Context<'_>, now: Now, silent_for: Duration) {
         let env = Env::new(cx, now);
-        self.core.takeovers += 1;
+        self.core.takeover.count += 1;
         self.core.diverge(&env);
         siprec::take_over(&mut self.core, &env);
         self.core.media.pause_playback(now.mono, silent_for);
@@ -269,7 +269,7 @@ impl Call {
             env.locals.pick(flow.transport, flow.remote).is_some_and(|local| local.bound == flow.local)
         });
         // A checkpoint has the address of the last node only, and the call may be returning to an earlier one.
-        self.core.has_same_address = had_this_address || self.core.takeovers > 1;
+        self.core.takeover.has_same_address = had_this_address || self.core.takeover.count > 1;
         let undone = self.undone.take();
         let state = std::mem::replace(&mut self.state, State::Over);
         self.state = if let State::Connected(mut call) = state {
@@ -304,9 +304,10 @@ impl Call {
     fn renew_keys(&mut self, side: MediaSide, now: Now) -> Option<Event> {
         let core = &mut self.core;
         // If another re-INVITE is pending, skip this one: the request will be repeated.
-        let is_free = core.reinvite.is_none() && self.moving.is_none();
+        let is_free = core.change.reinvite.is_none() && self.moving.is_none();
         let is_reoffered = is_free && core.media.forget_keys(side);
-        core.reinvite = core.reinvite.or_else(|| is_reoffered.then(|| TransferReinvite::news(side, now.mono)));
+        core.change.reinvite =
+            core.change.reinvite.or_else(|| is_reoffered.then(|| TransferReinvite::news(side, now.mono)));
         is_reoffered.then_some(Event::Timer)
     }
 
@@ -364,7 +365,7 @@ impl Call {
                 (State::Connected(call), Some(moving)) => moving.on_event(&mut self.core, env, call, event),
                 (state, _) => state.on_event(&mut self.core, env, event),
             };
-            if std::mem::take(&mut self.core.must_move_caller) {
+            if std::mem::take(&mut self.core.takeover.must_move_caller) {
                 self.moving = Some(Moving::of_caller(&mut self.core, env));
             }
             let is_connected = matches!(self.state, State::Connected(_));
@@ -414,7 +415,11 @@ impl Call {
         if event.is_none() && matches!(self.state, State::Transferring(_)) && steps::action::overrides_dialling(core) {
             return Some(Event::Timer);
         }
-        if event.is_some() || !is_ready || core.transfer.is_none() {
+        if event.is_some()
+            || !is_ready
+            || core.change.transfer.is_none()
+            || core.change.reinvite.is_some_and(|it| it.asks_for_offer)
+        {
             return event;
         }
         if let State::Connected(call) = std::mem::replace(&mut self.state, State::Over) {
@@ -425,7 +430,7 @@ impl Call {
 
     /// Whether the next step of a menu or a transfer could be taken now.
     fn is_ready(&self) -> bool {
-        matches!(&self.state, State::Connected(call) if call.left.is_none() || self.core.transfer.is_some())
+        matches!(&self.state, State::Connected(call) if call.left.is_none() || self.core.change.transfer.is_some())
             && self.moving.is_none()
             && !refer::is_busy(&self.core)
     }
@@ -449,7 +454,7 @@ impl Call {
             .chain(undone)
             .chain(own)
             .chain(pays)
-            .chain(self.core.reliability.as_ref().and_then(|own| own.poll_timeout()))
+            .chain(self.core.setup.reliability.as_ref().and_then(|own| own.poll_timeout()))
             .chain(self.core.actions.as_ref().and_then(|actions| actions.until).filter(|_| self.is_ready()))
             .chain(steps::poll_timeout(&self.core).filter(|_| self.is_ready()))
             .chain(self.state.answered().and_then(|_| siprec::poll_timeout(&self.core)))
@@ -469,7 +474,7 @@ impl Call {
         if effect.is_none() {
             self.core.leave_room();
             // While a port allocation is pending, keep the offer that is waiting for it.
-            if self.core.delayed.is_none() {
+            if self.core.deferred.delayed.is_none() {
                 self.core.media.put_away();
             }
             // A long-lived call must not retain its peak buffer capacity.

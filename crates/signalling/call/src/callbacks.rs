@@ -3,6 +3,7 @@
 use primitives::clock::Instant;
 use schema::{Destination, E164};
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
@@ -17,6 +18,9 @@ pub struct EmergencyCaller {
     /// `user:NAME` or `trunk:NAME`. Empty if a node of an earlier release has reported the DID.
     #[serde(skip)]
     pub party: String,
+    /// The source address of the device that called.
+    #[serde(skip)]
+    pub device: Option<SocketAddr>,
 }
 
 /// The callers that expect a callback, each with the end of that period. Every node has all of them.
@@ -59,15 +63,27 @@ impl Callbacks {
 
     /// The parties that have presented `number`, the latest first.
     pub(crate) fn callers(&self, now: Instant, number: E164) -> Vec<Destination> {
-        let mut parties = self.parties(now, number);
-        parties.sort();
-        parties.iter().rev().filter_map(|(_, party)| party.parse().ok()).take(MAX_CALLERS).collect()
+        let mut callers = Vec::new();
+        for party in self.parties(now, number).iter().filter_map(|caller| caller.party.parse().ok()) {
+            if callers.len() < MAX_CALLERS && !callers.contains(&party) {
+                callers.push(party);
+            }
+        }
+        callers
     }
 
-    fn parties(&self, now: Instant, number: E164) -> Vec<(Instant, String)> {
+    /// The device from which `party` last presented `number`.
+    pub(crate) fn device(&self, now: Instant, number: E164, party: &Destination) -> Option<SocketAddr> {
+        self.parties(now, number).into_iter().find(|caller| caller.party == party.to_string())?.device
+    }
+
+    fn parties(&self, now: Instant, number: E164) -> Vec<EmergencyCaller> {
         let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        let own =
-            all.range(EmergencyCaller { number, party: String::new() }..).take_while(|(it, _)| it.number == number);
-        own.filter(|(_, until)| now < **until).map(|(caller, until)| (*until, caller.party.clone())).collect()
+        let own = all
+            .range(EmergencyCaller { number, party: String::new(), device: None }..)
+            .take_while(|(it, _)| it.number == number);
+        let mut own = Vec::from_iter(own.filter(|(_, until)| now < **until));
+        own.sort_by_key(|(_, until)| std::cmp::Reverse(**until));
+        own.into_iter().map(|(caller, _)| caller.clone()).collect()
     }
 }

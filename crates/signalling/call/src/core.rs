@@ -12,6 +12,7 @@ pub(crate) mod forwarded;
 pub(crate) mod large;
 pub(crate) mod leg;
 pub(crate) mod pairing;
+mod parts;
 pub(crate) mod party;
 pub(crate) mod peer;
 pub(crate) mod pending;
@@ -32,14 +33,10 @@ pub(crate) mod visit;
 pub(crate) use request::Request;
 
 use crate::context::Env;
-use crate::core::attempt::Route;
 use crate::core::caller::Caller;
-use crate::core::encryption::Unfit;
 use crate::core::event::Event;
 use crate::core::leg::{Leg, Path};
-use crate::core::pending::{PortCheck, Replacement, Transfer, TransferReinvite, Transferor};
 use crate::core::program::Program;
-use crate::core::reliability::Reliability;
 use crate::core::resources::Resources;
 use crate::core::rng::CallRng;
 use crate::core::transactions::{Client, Server, Transactions};
@@ -94,63 +91,27 @@ pub(crate) struct Core {
     pub(crate) tx: Transactions,
     pub(crate) resources: Resources,
     pub(crate) caller: Option<Box<Caller>>,
-    /// The caller's INVITE, until its final response.
-    pub(crate) invite: Option<Arc<Message>>,
-    /// The SDP offer of the caller's INVITE, parsed on first use and cached because every attempt needs it.
-    offer: Option<Arc<Session>>,
-    /// The routes left to try; kept until the call is answered.
-    pub(crate) route: Option<Box<Route>>,
     /// The number of attempts so far. Numbering is continuous and includes transfers.
     pub(crate) attempts: u32,
     /// The pairs of caller and callee legs: one per early dialog. After the answer the first is the call, and any
     /// others are the early dialogs of a transfer.
     pub(crate) paths: SmallVec<[Box<Path>; 1]>,
     pub(crate) media: Media,
-    /// Our own reliable provisional responses to the caller, if there have been any.
-    pub(crate) reliability: Option<Box<Reliability>>,
-    /// Why no destination with compatible media could be called.
-    pub(crate) unfit: Option<Unfit>,
+    pub(crate) setup: parts::Setup,
+    pub(crate) change: parts::PartyChange,
+    pub(crate) deferred: parts::DeferredEvents,
+    pub(crate) takeover: parts::TakeoverHistory,
+    pub(crate) end: parts::EndState,
     /// The state of trunk rules.
     pub(crate) rules: Option<Box<trunk_rules::RuleState>>,
     pub(crate) isup: sip_i::Status,
-    /// The number of takeovers by another node.
-    pub(crate) takeovers: u32,
-    /// The age of the checkpoint from which the call was restored, in tenths of a second.
-    staleness: u32,
-    /// The transferor's leg, until its dialog ends.
-    pub(crate) transferor: Option<Box<Transferor>>,
-    /// The pending re-INVITE that sends one party the SDP of its new peer, for example after a transfer.
-    pub(crate) reinvite: Option<TransferReinvite>,
-    /// Set only on a node with several networks. Not checkpointed, because a takeover chooses new ports.
-    pub(crate) port_check: Option<PortCheck>,
-    /// The transfer in progress, or the one that a restored call is about to resume.
-    pub(crate) transfer: Option<Box<Transfer>>,
     /// The programs of the menus and streams on sides A and B.
     pub(crate) programs: Option<Box<[Option<Program>; 2]>>,
     /// What the API has requested. A placed call always has it.
     pub(crate) actions: Option<Box<actions::Actions>>,
     /// The session with an external recorder.
     pub(crate) siprec: siprec::Sessions,
-    /// The INVITE with Replaces in progress.
-    pub(crate) replacement: Option<Box<Replacement>>,
-    /// An event with an SDP offer, deferred until the relay ports for that offer are allocated.
-    pub(crate) delayed: Option<Box<Event>>,
-    /// A party's request, deferred until the pending ACK of our 2xx has arrived.
-    pub(crate) held: Option<Box<Event>>,
-    /// The call has ended and freed its state, and only remains to answer retransmissions.
-    pub(crate) rests: bool,
-    /// A party has retransmitted its BYE, so our responses to it get lost.
-    pub(crate) has_repeated_bye: bool,
     pub(crate) audio: Option<Box<audio_log::AudioLog>>,
-    /// The call was ended because credit ran out.
-    pub(crate) has_run_dry: bool,
-    /// A party ended the call by BYE or CANCEL, or reported that it no longer knows the call.
-    pub(crate) is_ended_by_party: bool,
-    /// The call's previous node may already have sent the caller a 2xx, so the caller needs a re-INVITE from this node.
-    pub(crate) must_move_caller: bool,
-    /// After a takeover: one of the call's previous nodes may have had this node's SIP address, so an ACK does not show
-    /// which node's 2xx the caller received.
-    pub(crate) has_same_address: bool,
 }
 
 impl Core {
@@ -169,7 +130,7 @@ impl Core {
     /// After a takeover, avoids the numbers and random values that the previous owner may have used since its
     /// checkpoint.
     pub(crate) fn diverge(&mut self, env: &Env<'_>) {
-        self.last_number = self.last_number.saturating_add(NUMBER_GAP).saturating_add(self.staleness);
+        self.last_number = self.last_number.saturating_add(NUMBER_GAP).saturating_add(self.takeover.staleness);
         self.rng.diverge(env.now.wall.0.rotate_left(20) ^ env.now.mono.as_micros());
         if self.media.is_secured()
             && let Some(maker) = self.key_maker(env)
@@ -180,14 +141,14 @@ impl Core {
 
     /// Records the age of the checkpoint that the call was restored from.
     pub(crate) fn note_age(&mut self, age: Duration) {
-        self.staleness = u32::try_from(age.as_millis() / 100).unwrap_or(u32::MAX).min(MOST_SPARE);
+        self.takeover.staleness = u32::try_from(age.as_millis() / 100).unwrap_or(u32::MAX).min(MOST_SPARE);
     }
 
     /// How many CSeq numbers and SDP versions this node skips when it takes the call over. Another node may have taken
     /// the call over from the same checkpoint, used further numbers and then failed too. The count grows with the
     /// checkpoint's age, so a later takeover always skips more than an earlier one.
     pub(crate) const fn spare(&self) -> u32 {
-        self.staleness
+        self.takeover.staleness
     }
 
     /// How many CSeq numbers to skip in a dialog that no checkpoint contains. This is [`Self::spare`] summed over all
@@ -224,7 +185,7 @@ impl Core {
     /// Our Contact on one side's leg. A dialog set up with `sips:`, in either direction, needs a `sips:` Contact (RFC
     /// 3261 §8.1.1.8, §12.1.1).
     pub(crate) fn contact(&self, env: &Env<'_>, flow: &Flow, side: MediaSide) -> String {
-        let is_sips = match (self.paths.first(), &self.invite) {
+        let is_sips = match (self.paths.first(), &self.setup.invite) {
             (Some(path), _) => path.leg(side).dialog.is_secure(),
             (None, Some(invite)) if side == MediaSide::A => is_sips(invite.uri()),
             (None, _) => false,
@@ -270,19 +231,19 @@ impl Core {
     /// # Errors
     /// Fails if the SDP cannot be parsed.
     pub(crate) fn callers_offer(&mut self) -> Result<Option<Arc<Session>>, sip::sdp::Error> {
-        if self.offer.is_none()
-            && let Some(body) = self.invite.as_ref().and_then(|invite| invite.sdp())
+        if self.setup.offer.is_none()
+            && let Some(body) = self.setup.invite.as_ref().and_then(|invite| invite.sdp())
         {
-            self.offer = Some(Arc::new(Session::from_bytes(body)?));
+            self.setup.offer = Some(Arc::new(Session::from_bytes(body)?));
         }
-        Ok(self.offer.clone())
+        Ok(self.setup.offer.clone())
     }
 
     /// Drops the INVITE once the caller has its final response.
     pub(crate) fn forget_invite(&mut self) {
-        self.invite = None;
-        self.offer = None;
-        self.reliability = None;
+        self.setup.invite = None;
+        self.setup.offer = None;
+        self.setup.reliability = None;
     }
 
     /// Frees the unused capacity of the event queue and the transaction lists. The queue is freed without waiting for
@@ -310,8 +271,8 @@ impl Core {
     /// Frees the INVITE and SDP state of a call that is ending.
     pub(crate) fn shed(&mut self) {
         self.forget_invite();
-        self.route = None;
-        self.held = None;
+        self.setup.route = None;
+        self.deferred.held = None;
         self.abandon_actions();
         crate::effect::SIDES.into_iter().for_each(|side| self.end_visit(side, None));
         self.programs = None;
@@ -325,11 +286,11 @@ impl Core {
     /// 10,000 such calls, and new calls reuse the freed memory while it is still cached.
     pub(crate) fn rest(&mut self) {
         self.audio = None;
-        if !std::mem::replace(&mut self.rests, true) {
+        if !std::mem::replace(&mut self.end.rests, true) {
             self.caller = None;
             self.rules = self.rules.take().and_then(|state| state.of_ended_call());
             self.paths = SmallVec::new();
-            self.transferor = None;
+            self.change.transferor = None;
             self.tx.rest();
         }
     }
@@ -389,7 +350,7 @@ impl Core {
     ) -> Option<(u32, Builder)> {
         let (server, flow) = self.caller.as_ref().map(|caller| (caller.server, caller.flow))?;
         let mut reply = self.reply_as(server, code, phrase, tag)?;
-        reply.copy_ref(self.invite.as_ref()?, &[Name::RecordRoute]);
+        reply.copy_ref(self.setup.invite.as_ref()?, &[Name::RecordRoute]);
         reply.add(Name::Contact, self.contact(env, &flow, MediaSide::A));
         reply.add(Name::Allow, self.allow(MediaSide::A));
         Self::sign(env, &mut reply, Name::Server);

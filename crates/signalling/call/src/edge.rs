@@ -139,7 +139,7 @@ impl Call {
             Some((leg, Source::at(target), !matches!(target, Target::Trunk(_))))
         };
         let caller = core.caller.as_ref()?;
-        let calling = self.caller_dialog(&caller.tag).zip(core.invite.as_ref()).map(|(dialog, invite)| {
+        let calling = self.caller_dialog(&caller.tag).zip(core.setup.invite.as_ref()).map(|(dialog, invite)| {
             (
                 Leg::new(dialog, caller.flow, caller.roams, invite, locals),
                 caller.source.clone(),
@@ -155,7 +155,7 @@ impl Call {
     }
 
     fn caller_dialog(&self, tag: &str) -> Option<Dialog> {
-        Dialog::uas(self.core.invite.as_ref().filter(|_| !self.core.is_placed())?, tag)
+        Dialog::uas(self.core.setup.invite.as_ref().filter(|_| !self.core.is_placed())?, tag)
     }
 
     /// For a restored call whose caller had no dialog: the one that it has if the previous node went on with the call, and

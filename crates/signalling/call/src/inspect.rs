@@ -56,7 +56,7 @@ impl Call {
     /// The caller's INVITE, until its final response. Messages of its transaction belong to this call.
     #[must_use]
     pub fn invite(&self) -> Option<&[u8]> {
-        self.core.invite.as_ref().map(|invite| &**invite.bytes())
+        self.core.setup.invite.as_ref().map(|invite| &**invite.bytes())
     }
 
     /// The abandoned attempts that may still be answered and then charged. They keep their credit reservations although
@@ -106,16 +106,16 @@ impl Call {
     /// complete. This is unrelated to call hold.
     #[must_use]
     pub fn is_held(&self) -> bool {
-        self.is_connected() && self.core.tx.is_empty() && self.core.reinvite.is_none()
+        self.is_connected() && self.core.tx.is_empty() && self.core.change.reinvite.is_none()
     }
 
     /// Whether the call is answered and no response is outstanding, so that it can move to another node now.
     #[must_use]
     pub fn is_quiet(&self) -> bool {
         let core = &self.core;
-        let settled = core.reinvite.is_none()
-            && core.transferor.is_none()
-            && core.transfer.is_none()
+        let settled = core.change.reinvite.is_none()
+            && core.change.transferor.is_none()
+            && core.change.transfer.is_none()
             && core.media.open_offer().is_none();
         self.is_connected() && settled && !core.tx.is_needed()
     }
@@ -136,13 +136,13 @@ impl Call {
     /// How many times the call has been taken over by another node.
     #[must_use]
     pub const fn takeovers(&self) -> u32 {
-        self.core.takeovers
+        self.core.takeover.count
     }
 
     /// Whether a party ended the call, rather than a timeout or a limit.
     #[must_use]
     pub const fn is_ended_by_party(&self) -> bool {
-        self.core.is_ended_by_party
+        self.core.end.is_ended_by_party
     }
 
     /// Whether the call is connected and no takeover is in progress.

@@ -59,7 +59,7 @@ pub use edge::{Dependence, RemoteParty};
 pub use effect::Effect;
 pub use error::Error;
 pub use id::CallId;
-pub use identity::authentication::{identify_trunk, is_partner};
+pub use identity::authentication::{identify_trunk, is_partner, secret_of};
 pub use identity::rejected::record_wrong_credentials;
 pub use input::Input;
 pub use lines::{Engaged, Line, Lines};

@@ -34,6 +34,7 @@ pub(crate) use key_maker::KeyMaker;
 pub(crate) use keying::{LinkSecurity, Security, is_certified, is_keyed, is_shaken};
 pub(crate) use members::{ANY_PARTY, OwnState, dismissal};
 pub(crate) use port_needs::place;
+pub(crate) use recoding::lacks_common_codec;
 pub use recording::RecordingState;
 pub(crate) use recording::{NOT_RECORDED, Recording};
 pub(crate) use services::{Profile, Services, codecs_of};

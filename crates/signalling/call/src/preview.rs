@@ -83,7 +83,7 @@ impl Sample<'_> {
             core.media.anchor(streams.iter().map(|_| [SocketAddr::new(SOMEWHERE, RELAY_PORT); 2]).collect());
         }
         let failure = write_invite::invite(&mut core, &env, &mut attempt).err();
-        let failure = failure.map(|failure| match core.unfit {
+        let failure = failure.map(|failure| match core.setup.unfit {
             Some(unfit) => unfit.reason(),
             None if matches!(failure, Failure::Transport) => {
                 "this node has no listener for the trunk's transport and `local_address`"

@@ -122,7 +122,7 @@ fn request(core: &mut Core, env: &Env<'_>, mut message: Message, flow: &Flow) ->
         let action = server.handle_request(env.now.mono, method);
         let (outline, to) = (server.outline, server.to);
         if action != Action::Deliver {
-            core.has_repeated_bye |= method == Method::Bye;
+            core.end.has_repeated_bye |= method == Method::Bye;
             core.perform(action, outline, to);
             return None;
         }
@@ -150,7 +150,7 @@ fn request(core: &mut Core, env: &Env<'_>, mut message: Message, flow: &Flow) ->
 fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> Option<Event> {
     let Some(tag) = message.to_tag() else {
         let begins = matches!(message.method(), Method::Invite | Method::Message);
-        if core.caller.is_none() && core.invite.is_none() && begins && !core.rests {
+        if core.caller.is_none() && core.setup.invite.is_none() && begins && !core.end.rests {
             return Some(Event::Invite { message, flow: *flow });
         }
         if replaces::is_meant(core, &message) {
@@ -171,7 +171,7 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
             core.caller.as_ref().is_some_and(|caller| crate::core::caller::is_ended_early_dialog(caller, &message));
         // Both parties may hang up at the same time.
         let heard = is_ended && message.method() == Method::Prack
-            || (is_ended || core.rests) && message.method() == Method::Bye;
+            || (is_ended || core.end.rests) && message.method() == Method::Bye;
         if !crate::transfer::transferor::takes(core, env, server, &message) {
             core.refuse(env, server, if heard { 200 } else { 481 });
         }
@@ -190,7 +190,7 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
         core.refuse(env, server, reject.code);
         return None;
     }
-    if path > 0 && core.invite.is_none() && leg.dialog.is_early() {
+    if path > 0 && core.setup.invite.is_none() && leg.dialog.is_early() {
         let invite =
             core.tx.client(core.paths[path].invite).filter(|it| it.purpose == Purpose::Setup && it.is_needed());
         match invite.filter(|_| message.method() == Method::Update && message.has_sdp()) {

@@ -80,7 +80,7 @@ pub(crate) enum Outcome {
 
 /// The step that `side` is at; `None` for a party that only talks.
 pub(crate) fn current(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<Step> {
-    let refer = core.transfer.as_ref().filter(|it| it.by == side).and_then(|it| it.refer.clone());
+    let refer = core.change.transfer.as_ref().filter(|it| it.by == side).and_then(|it| it.refer.clone());
     Some(match (refer, core.program(side)) {
         (Some(refer), _) if replaces::names_dialog(&refer) => Step::Join(refer),
         (Some(refer), _) => Step::Dial(Dialled::Referred(refer)),
@@ -165,7 +165,7 @@ pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&Connected>, is_r
     let mut is_streaming = false;
     for (side, step) in recording.into_iter().chain(sides.into_iter().flatten()) {
         let is_done = match step {
-            Step::Collect(_) | Step::Wait(_) | Step::Dial(_) if !is_ready || core.transfer.is_some() => false,
+            Step::Collect(_) | Step::Wait(_) | Step::Dial(_) if !is_ready || core.change.transfer.is_some() => false,
             Step::Play(_) | Step::Collect(_) => !core.media.has_prompt(side),
             Step::Wait(time) => *timer(core, side)?.get_or_insert(env.now.mono + time) <= env.now.mono,
             Step::Stream(name) => {
@@ -177,6 +177,7 @@ pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&Connected>, is_r
             Step::Echo => false,
             Step::Mailbox(_) | Step::Hold(_) | Step::Mix => false,
             Step::Record => {
+                call.into_iter().for_each(|call| call.stop_departed_recordings(core, env));
                 if core.media.update_recording(&mut core.out, call.is_some()) && !core.has_emergency_service() {
                     return Some(Event::Hangup { reason: NOT_RECORDED });
                 }
@@ -184,7 +185,7 @@ pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&Connected>, is_r
             }
             // The transferring state continues from here.
             Step::Dial(_) | Step::Join(_) => {
-                core.transfer.get_or_insert_with(|| Transfer::new(side, None, None));
+                core.change.transfer.get_or_insert_with(|| Transfer::new(side, None, None));
                 false
             }
         };
@@ -196,7 +197,7 @@ pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&Connected>, is_r
     if !is_streaming {
         core.media.set_stream(&mut core.out, None);
     }
-    if call.is_some() && core.transfer.is_none() {
+    if call.is_some() && core.change.transfer.is_none() {
         fill_silence(core, env);
     }
     core.media.update_playback(&mut core.out, env, call.is_some()).then_some(Event::Timer)

@@ -61,6 +61,8 @@ pub struct Summary {
     pub destination: Option<E164>,
     /// The accounts that pay for the current leg, including those that forwarded or transferred the call.
     pub payers: Vec<Arc<str>>,
+    /// The account of a called party that has stayed through a transfer of its caller; otherwise empty.
+    pub remaining_account: Arc<str>,
     /// Those of the ingress and egress account that have no party left in the call.
     pub departed_accounts: Vec<Arc<str>>,
     /// Whether it is an emergency call or may be its callback.
@@ -107,6 +109,12 @@ impl Call {
             if crate::bridge::has_caller_left(core, call, &summary.ingress_account) {
                 (summary.ingress_account, summary.ingress_trunk, summary.ingress_user) = Default::default();
             }
+            summary.remaining_account = call
+                .other
+                .as_ref()
+                .map(|row| row.account.clone())
+                .filter(|it| call.has_party_of(core, it))
+                .unwrap_or_default();
             let named = [&summary.ingress_account, &summary.egress_account].into_iter();
             summary.departed_accounts =
                 named.filter(|it| !it.is_empty() && !call.has_party_of(core, it)).cloned().collect();

@@ -63,7 +63,7 @@ impl Call {
             id: core.id,
             last_number: core.last_number,
             caller: caller_part(core, caller),
-            invite: core.invite.as_deref().filter(|_| !is_answered).map(head),
+            invite: core.setup.invite.as_deref().filter(|_| !is_answered).map(head),
             invites: invites(core).into_iter().map(shortened).collect(),
             legs: path.map(|path| SIDES.map(|side| LegPart { timer: None, ..leg_part(path.leg(side), now) })),
             targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, Party::at(to))).collect(),
@@ -96,7 +96,7 @@ impl Call {
         let mut call = Self::new(stored.id, 0, now);
         let core = &mut call.core;
         // As after a takeover, a BYE waits for its party to reconnect.
-        (core.last_number, core.takeovers) = (stored.last_number, 1);
+        (core.last_number, core.takeover.count) = (stored.last_number, 1);
         core.diverge(env);
         core.rules = RuleState::restored(env, &mut tail.block::<Extension>()?);
         let targets = stored.targets.iter().map(|(attempt, target)| (*attempt, restore_target(target, env)));

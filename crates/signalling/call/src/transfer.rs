@@ -3,6 +3,7 @@
 
 pub(crate) mod attended;
 pub(crate) mod blind;
+pub(crate) mod codecs;
 pub(crate) mod onward;
 pub(crate) mod passing;
 pub(crate) mod progress;

@@ -29,7 +29,7 @@ type Bindings = SmallVec<[Binding; 1]>;
 pub struct Aor {
     name: Arc<str>,
     bindings: Bindings,
-    /// A short hash of the credential that authenticated the bindings; 0 if unknown.
+    /// The [`Self::combined_grant`] of the credentials that were last known to be valid; 0 if unknown.
     grant: u32,
     effects: VecDeque<Effect>,
 }
@@ -47,10 +47,21 @@ impl Aor {
         &self.name
     }
 
-    /// A short hash of the credential that authenticated the bindings; 0 if unknown.
+    /// One hash for all of an AoR's credentials. For a single one, it is that credential's own.
     #[must_use]
-    pub const fn grant(&self) -> u32 {
-        self.grant
+    pub fn combined_grant(grants: &[u32]) -> u32 {
+        grants.iter().fold(0, |all: u32, grant| all.rotate_left(7) ^ grant)
+    }
+
+    /// Removes the bindings that none of the `valid` credentials has authenticated. A binding whose credential is
+    /// unknown stays while there is any.
+    pub fn retain_grants(&mut self, valid: &[u32]) {
+        let is_valid = |binding: &Binding| valid.iter().any(|grant| [0, *grant].contains(&binding.grant));
+        if !self.bindings.iter().all(is_valid) {
+            self.commit(self.bindings.iter().filter(|binding| is_valid(binding)).cloned().collect());
+        }
+        self.bindings.iter_mut().filter(|binding| binding.grant == 0).for_each(|binding| binding.grant = valid[0]);
+        self.grant = Self::combined_grant(valid);
     }
 
     /// Removes all bindings, because their credential is no longer valid.
@@ -73,10 +84,7 @@ impl Aor {
         if request.user != self.owner() {
             return Err(Reject::new(403, "not the owner of the address of record"));
         }
-        if self.grant != 0 && self.grant != request.grant {
-            self.revoke();
-        }
-        self.grant = request.grant;
+
         match request.contacts {
             Contacts::None => {}
             Contacts::Wildcard => self.remove_all(request)?,

@@ -35,6 +35,8 @@ pub struct Binding {
     pub(crate) call_id: Box<str>,
     /// CSeq of the last REGISTER.
     pub(crate) cseq: u32,
+    /// A short hash of the credential that authenticated it; 0 if unknown.
+    pub(crate) grant: u32,
 }
 
 /// Omits the contact and user name, because bindings appear in logs.
@@ -61,6 +63,7 @@ impl Binding {
             user_agent: request.user_agent.map(|agent| start_of(agent, MAX_USER_AGENT_BYTES).into()),
             call_id: request.call_id.into(),
             cseq: request.cseq,
+            grant: request.grant,
         }
     }
 
@@ -141,6 +144,7 @@ impl Binding {
             user_agent: self.user_agent.clone(),
             call_id: self.call_id.clone(),
             cseq: self.cseq,
+            grant: self.grant,
         }
     }
 
@@ -160,6 +164,7 @@ impl Binding {
             user_agent: entry.user_agent,
             call_id: entry.call_id,
             cseq: entry.cseq,
+            grant: entry.grant,
         }
     }
 }

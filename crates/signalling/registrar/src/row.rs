@@ -10,7 +10,7 @@ use sip::Flow;
 pub struct Row {
     /// When the first of these bindings expires.
     pub expires: Wall,
-    /// A short hash of the credential that authenticated the bindings; 0 if unknown. Sent separately from the row,
+    /// A short hash of the AoR's valid credentials; 0 if unknown. Sent separately from the row,
     /// whose encoding must stay readable by the previous release.
     #[serde(skip)]
     pub grant: u32,
@@ -72,6 +72,9 @@ pub(crate) struct Entry {
     pub(crate) user_agent: Option<Box<str>>,
     pub(crate) call_id: Box<str>,
     pub(crate) cseq: u32,
+    /// Stored after all entries, where earlier releases ignore it, and only if some entry's differs from the row's.
+    #[serde(skip)]
+    pub(crate) grant: u32,
 }
 
 impl Row {
@@ -79,13 +82,21 @@ impl Row {
     pub(crate) fn pack(entries: &[Entry], grant: u32) -> Option<Self> {
         let expires = entries.iter().map(|entry| entry.expires).min()?;
         // Serialising an entry into a `Vec` cannot fail.
-        let packed = postcard::to_allocvec(entries).expect("an entry can always be written");
+        let packed = if entries.iter().all(|entry| entry.grant == grant) {
+            postcard::to_allocvec(entries)
+        } else {
+            postcard::to_allocvec(&(entries, Vec::from_iter(entries.iter().map(|entry| entry.grant))))
+        };
+        let packed = packed.expect("an entry can always be written");
         Some(Self { expires, grant, packed: packed.into() })
     }
 
     /// Deserialises the bindings.
     pub(crate) fn unpack(&self) -> Result<Vec<Entry>, Error> {
-        postcard::from_bytes(&self.packed).map_err(|_| Error::Row)
+        let (mut entries, rest): (Vec<Entry>, _) = postcard::take_from_bytes(&self.packed).map_err(|_| Error::Row)?;
+        let mut grants = postcard::from_bytes::<Vec<u32>>(rest).unwrap_or_default().into_iter();
+        entries.iter_mut().for_each(|entry| entry.grant = grants.next().unwrap_or(self.grant));
+        Ok(entries)
     }
 
     /// Size in memory, in bytes.

@@ -319,7 +319,7 @@ impl View {
     /// The owner of the extension `dialled` within the caller's account.
     #[must_use]
     pub fn colleague(&self, of: Origin<'_>, dialled: &str) -> Option<ExtensionOwner<'_>> {
-        self.accounts.members.get(of.account()?)?.find(dialled)
+        self.accounts.find(of.account()?, dialled)
     }
 
     /// Whether `dialled` is a SIP user or an extension of the caller's account, which need no normalisation.

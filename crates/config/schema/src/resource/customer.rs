@@ -98,9 +98,9 @@ impl Tables {
                     Refusal::new(Code::Invalid, "the name looks like a phone number", "begin it with a letter");
                 Err(vec![refusal.field("name")])
             }
-            (_, Row::User(user)) if !matches!(was, Some(Row::User(was)) if was.extension == user.extension) => {
-                let country = user.account.as_ref().and_then(|name| self.accounts().get(name)?.country());
-                let Some(number) = user.extension.as_ref().and_then(|it| it.emergency_number(country)) else {
+            _ if was.and_then(Row::extension) != now.extension() => {
+                let country = now.account().and_then(|name| self.accounts().get(name)?.country());
+                let Some(number) = now.extension().and_then(|it| it.emergency_number(country)) else {
                     return Ok(now.clone());
                 };
                 let what = format!("{number} is an emergency number");

@@ -14,6 +14,7 @@ use crate::row::{Kind, Row, RowKey};
 use crate::rows::{Account, Name};
 use crate::tables::Tables;
 use crate::validate::Fault;
+use primitives::secret::Ha1;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::fmt;
@@ -245,6 +246,8 @@ impl Edits {
     /// A hash would bypass the minimum length of a password.
     fn check_no_hashes(&self, tables: &Tables, kind: Kind, sent: &Value) -> Refused<()> {
         let hashes = HASHES.into_iter().filter(|path| sent.pointer(&format!("/{}", path.replace('.', "/"))).is_some());
+        let has_hash = |device: &Value| HASHES.iter().any(|key| device.get(key).is_some());
+        let hashes = hashes.chain(sent["device"].as_array().into_iter().flatten().any(has_hash).then_some("ha1"));
         self.audience.may_change(tables, kind, &hashes.map(str::to_owned).collect::<Vec<_>>())
     }
 
@@ -428,6 +431,20 @@ fn bare_tag(tag: &str) -> &str {
     tag.trim().trim_start_matches("W/").trim_matches('"').split('-').next().unwrap_or_default()
 }
 
+/// Replaces the generated password of a user's new device with its hashes.
+fn hash_device_passwords(tables: &Tables, user: &mut Value) {
+    let name = user["name"].as_str().unwrap_or_default().to_owned();
+    let (login, domain) = crate::split_user(&name);
+    let account = domain.and(user["account"].as_str()).and_then(|name| tables.accounts().get(name));
+    let realm = account.map_or(crate::REALM, |account| account.digest_realm());
+    for device in user.get_mut("device").and_then(Value::as_array_mut).into_iter().flatten() {
+        if let Some(password) = device["password"].as_str().filter(|it| it.len() == crate::Device::PASSWORD_CHARS) {
+            let Ha1 { md5, sha256 } = Ha1::of_password(login, realm, password);
+            *device = serde_json::json!({ "name": device["name"], "ha1": md5, "ha1_sha256": sha256 });
+        }
+    }
+}
+
 /// Reads a row. The password of a user in a SIP domain is hashed for its account's realm, and a trunk is
 /// merged with its profile.
 fn read(tables: &Tables, kind: Kind, parent: Option<&Name>, mut row: Value) -> Refused<Vec<Row>> {
@@ -438,6 +455,9 @@ fn read(tables: &Tables, kind: Kind, parent: Option<&Name>, mut row: Value) -> R
         && let Some(account) = row["account"].as_str().and_then(|name| tables.accounts().get(name))
     {
         row["realm"] = account.digest_realm().into();
+    }
+    if kind == Kind::User {
+        hash_device_passwords(tables, &mut row);
     }
     let refusal = |json::JsonRowError { field, what, hint }| Refusal::new(Code::Invalid, what, hint).field(field);
     let merged = |row: Row| if let Row::Trunk(trunk) = &row { tables.merged(trunk).map(Row::Trunk) } else { Ok(row) };

@@ -19,7 +19,7 @@ pub(super) fn merge(target: &mut Value, patch: &Value, path: &str) -> Result<(),
     if fields.contains_key("ha1") {
         let rehashed = HASHED.into_iter().find(|key| patch.get(*key).is_some_and(|new| Some(new) != fields.get(*key)));
         if SECRETS.iter().any(|key| patch.contains_key(*key)) || patch.get("username").is_some_and(Value::is_null) {
-            fields.retain(|key, _| !SECRETS.contains(&key.as_str()) && key != "realm");
+            fields.retain(|key, _| !SECRETS.contains(&key.as_str()) && key != "realm" && key != "device");
         } else if let Some(key) = rehashed {
             let what = format!("the stored password hash depends on `{key}`");
             return Err(vec![Refusal::new(Code::Invalid, what, "send `password` too").field(format!("{path}{key}"))]);
@@ -28,6 +28,13 @@ pub(super) fn merge(target: &mut Value, patch: &Value, path: &str) -> Result<(),
     for (key, value) in patch {
         if value.is_null() {
             fields.remove(key);
+        } else if key == "device"
+            && let Some(Value::Array(known)) = fields.get_mut(key)
+            && let Value::Array(sent) = value
+        {
+            // The API shows only a device's name, which therefore stands for the stored device.
+            let stored = |item: &Value| known.iter().find(|old| *item == serde_json::json!({ "name": old["name"] }));
+            *known = sent.iter().map(|item| stored(item).unwrap_or(item).clone()).collect();
         } else {
             merge(fields.entry(key).or_insert(Value::Null), value, &format!("{path}{key}."))?;
         }

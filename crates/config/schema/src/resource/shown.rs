@@ -81,6 +81,9 @@ fn object(row: &Row, is_wanted: &dyn Fn(&str) -> bool, value: impl Fn(&Entry) ->
 
 /// Removes the fields that are masked as a whole.
 fn without_secrets(value: Value) -> Option<Value> {
+    if let Some(tables) = value.as_array().filter(|items| items.iter().all(Value::is_object)) {
+        return tables.iter().cloned().map(without_secrets).collect();
+    }
     if let Value::Object(fields) = value {
         let kept = |(key, field): (String, Value)| without_secrets(field).map(|field| (key, field));
         return Some(Value::Object(fields.into_iter().filter_map(kept).collect()));

@@ -202,6 +202,10 @@ table! {
         /// When a reserved or quarantined DID becomes free.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         until: Option<Wall> = TIME.optional().since(19),
+        /// The user or trunk that gets the DID's [texts](../partners/messages.md), wherever its calls go.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        texts_to: Option<Box<Destination>> =
+            DESTINATION.field().boxed().optional().since(21).customer_may_change(Right::Forwarding),
     }
 }
 
@@ -212,6 +216,9 @@ fn is_in_service(fields: &Fields<'_, '_>) -> bool {
 fn check(row: &Number, fields: &Fields<'_, '_>) {
     if let Some((what, hint)) = row.block_fault() {
         fields.wrong("open_length", what, hint);
+    }
+    if row.texts_to.as_deref().is_some_and(|to| !matches!(to, Destination::User(_) | Destination::Trunk(_))) {
+        fields.wrong("texts_to", "only a user or a trunk can receive texts", "write \"user:NAME\" or \"trunk:NAME\"");
     }
     // An invalid status is reported already, and has been replaced by the default.
     if fields.text("status").is_some_and(|word| NumberStatus::of_word(word).is_none()) {
@@ -255,6 +262,7 @@ impl Number {
             label: None,
             status,
             until: None,
+            texts_to: None,
         }
     }
 
@@ -302,6 +310,7 @@ impl Number {
         let all = [
             ("to", Some(&self.to).filter(|to| !to.is_unassigned())),
             ("on_failure", self.on_failure.as_ref()),
+            ("texts_to", self.texts_to.as_deref()),
             ("on_busy", by_reason.and_then(|by| by.busy.as_ref())),
             ("on_no_answer", by_reason.and_then(|by| by.no_answer.as_ref())),
             ("on_unreachable", by_reason.and_then(|by| by.unreachable.as_ref())),

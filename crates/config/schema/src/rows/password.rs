@@ -9,6 +9,9 @@ use crate::column::table::table;
 use crate::column::value::{Read, Value, problem, text};
 use primitives::secret::{Algorithm, Ha1};
 
+pub(super) const MD5_HASH: Syntax<String> = Syntax::text("32 hexadecimal digits", |value| hash(value, 32));
+pub(super) const SHA256_HASH: Syntax<String> = Syntax::text("64 hexadecimal digits", |value| hash(value, 64));
+
 table! {
     /// A password or its hashes, as written.
     #[derive(Clone, PartialEq)]
@@ -16,9 +19,9 @@ table! {
         /// Digest password. Only its hashes are stored.
         password: Option<Name> = PASSWORD.optional().customer_may_change(Right::Passwords),
         /// Alternative to `password`: the MD5 hash of `username:tandem:password`.
-        ha1: Option<String> = Syntax::text("32 hexadecimal digits", |value| hash(value, 32)).secret().optional(),
+        ha1: Option<String> = MD5_HASH.secret().optional(),
         /// The SHA-256 equivalent of `ha1`, set in addition to it.
-        ha1_sha256: Option<String> = Syntax::text("64 hexadecimal digits", |value| hash(value, 64)).secret().optional(),
+        ha1_sha256: Option<String> = SHA256_HASH.secret().optional(),
     }
 }
 

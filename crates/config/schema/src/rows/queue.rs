@@ -1,6 +1,8 @@
 //! `[[queue]]`: call queues. `[[room]]`: conference rooms.
 
+use super::Extension;
 use super::menu::ONWARD;
+use super::user::EXTENSION;
 use super::user::USER_REFERENCE;
 use super::{Destination, Name, words};
 use crate::column::fields::Fields;
@@ -47,6 +49,9 @@ table! {
         max_wait_seconds: u32 = seconds(1..=3600).or(600),
         /// Where a caller goes that overflows. Without it, the call ends.
         on_overflow: Option<Destination> = ONWARD.optional(),
+        /// The number that the account's phones dial, or transfer a call to, such as `"500"`. The account needs a DID.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        extension: Option<Extension> = EXTENSION.optional().since(21),
     }
 }
 
@@ -76,6 +81,9 @@ table! {
         wait_for_moderator: bool = FLAG.or(false),
         /// The most participants. The first moderator can also join a full room.
         max_participants: u32 = number(2..=500).or(25),
+        /// The number that the account's phones dial, or transfer a call to, such as `"600"`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        extension: Option<Extension> = EXTENSION.optional().since(21),
     }
 }
 

@@ -223,6 +223,10 @@ table! {
         /// account's SIP users or, without an account, of all.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         mwi: bool = FLAG.or(false).since(20),
+        /// Lets a transfer or pickup fail rather than be [transcoded](../media/media-services.md#transcoding), unless a
+        /// party has `transcode`.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        no_automatic_transcoding: bool = FLAG.or(false).since(21),
     }
 }
 

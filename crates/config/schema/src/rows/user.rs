@@ -1,5 +1,6 @@
-//! `[[user]]`: a SIP user, that is, one phone.
+//! `[[user]]`: a SIP user.
 
+use super::Device;
 use super::number::{Number, NumberStatus};
 use super::password::{Password, check_digest};
 use super::{Destination, Extension, Forwarding, Location, Name, Numbering, Recording, Srtp, UserMedia, Voicemail};
@@ -7,7 +8,7 @@ use crate::column::Refers;
 use crate::column::Right;
 use crate::column::fields::Fields;
 use crate::column::syntax::{COUNT, COUNTRY, PER_MINUTE, PHONE_NUMBER, Syntax, TEXT, keyword, name_of};
-use crate::column::table::{flattened, nested, table};
+use crate::column::table::{distinct_tables, flattened, nested, table};
 use crate::column::value::{Read, Value, name, parsed, problem, text, words};
 use crate::country::Country;
 use crate::digits::E164;
@@ -68,7 +69,7 @@ table! {
         /// The user's extension number within the account, such as `"101"`.
         #[serde(default)]
         extension: Option<Extension> =
-            Syntax::text("digits", extension).optional().since(4).customer_may_change(Right::Phones),
+            EXTENSION.optional().since(4).customer_may_change(Right::Phones),
         /// The user's dial plan and number formats.
         #[serde(default)]
         numbering: Option<Box<Numbering>> = nested().if_any_set().since(4),
@@ -97,6 +98,14 @@ table! {
         /// The user's codecs and media services.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         media: Option<Box<UserMedia>> = flattened().if_any_set(),
+        /// Up to ten phones and apps with their own passwords. The API removes them when `password` changes.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        devices: Vec<Device> = distinct_tables("devices", Device::check_name)
+            .key("device")
+            .at_most(10, "remove a device that is no longer used")
+            .unset("none")
+            .since(21)
+            .customer_may_change(Right::Passwords),
     }
 }
 
@@ -113,6 +122,11 @@ impl User {
     /// The default limit on a user's concurrent calls: more than one phone needs, but low enough to limit fraud with a
     /// stolen password.
     pub const CHANNELS: u32 = 10;
+
+    /// Its own password, and then those of its devices.
+    pub fn secrets(&self) -> impl Iterator<Item = &Ha1> {
+        std::iter::once(&self.ha1).chain(self.devices.iter().map(|device| &device.ha1))
+    }
 
     /// Whether it has allowed countries or a maximum rate of its own.
     #[must_use]
@@ -221,11 +235,13 @@ pub(super) fn realm(value: &Value<'_>) -> Read<Name> {
     problem(value, "the realm contains a quote or backslash", "remove it")
 }
 
-/// A SIP user's extension, which must be a single number and not a range.
+/// A single extension, as opposed to a range.
+pub(super) const EXTENSION: Syntax<Extension> = Syntax::text("digits", extension);
+
 fn extension(value: &Value<'_>) -> Read<Extension> {
     let extension: Extension = parsed(value)?;
     if extension.as_str().contains('x') {
-        let what = format!("\"{extension}\" is a range, but a user has a single extension");
+        let what = format!("\"{extension}\" is a range, but this row has a single extension");
         return problem(value, what, "write the digits of one number");
     }
     Ok(extension)

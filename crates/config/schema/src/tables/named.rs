@@ -143,3 +143,16 @@ impl<R> Named for Table<Name, R> {
         Box::new(self.keys())
     }
 }
+
+impl Tables {
+    /// The queues and rooms that have an extension, each with its account.
+    pub fn venue_extensions(&self) -> impl Iterator<Item = (Option<&Name>, &rows::Extension, rows::Destination)> {
+        let queues = self
+            .queues()
+            .values()
+            .map(|row| (&row.account, &row.extension, rows::Destination::Queue(row.name.clone())));
+        let rooms =
+            self.rooms().values().map(|row| (&row.account, &row.extension, rows::Destination::Room(row.name.clone())));
+        queues.chain(rooms).filter_map(|(account, extension, to)| Some((account.as_ref(), extension.as_ref()?, to)))
+    }
+}

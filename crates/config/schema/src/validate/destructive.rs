@@ -17,6 +17,11 @@ impl Tables {
     pub fn losses(&self, after: &Self) -> Vec<String> {
         let mut lines = Vec::new();
         self.emptied(after, &mut lines);
+        // Setup links add devices, so a file that is applied again easily lacks them.
+        let of_devices = |was: &User, now: &User| {
+            describe([(was.devices.len() > now.devices.len(), "a device can no longer log in")])
+        };
+        changed(Kind::User, (self.users(), after.users()), of_devices, &mut lines);
         self.row_losses(
             after,
             lines,

@@ -76,6 +76,8 @@ impl Focus {
                 // The caller IDs within a block are not indexed under its number.
                 return !row.open_length;
             }
+        } else if let Some(account) = now.filter(|row| row.extension().is_some()).and_then(Row::account) {
+            self.users.extend(after.users().find(Term::Account(account)).map(|user| user.name.clone()));
         } else if let (RowKey::Group(name), None) = (key, now) {
             self.leading_to(after, &Destination::Group(name.clone()));
         } else if let (RowKey::Menu(name), None) = (key, now) {

@@ -150,8 +150,15 @@ impl<'t> Rules<'t> {
             let key = move || RowKey::Trunk(row.name.clone());
             row.extensions.iter().map(move |extension| (row.account.clone(), extension, key(), "extensions"))
         });
+        let queues =
+            self.tables.queues().values().map(|row| (&row.account, &row.extension, RowKey::Queue(row.name.clone())));
+        let rooms =
+            self.tables.rooms().values().map(|row| (&row.account, &row.extension, RowKey::Room(row.name.clone())));
+        let venues = queues
+            .chain(rooms)
+            .filter_map(|(account, extension, key)| Some((account.clone(), extension.as_ref()?, key, "extension")));
         let mut accounts: FxHashMap<Name, Known<'_>> = FxHashMap::default();
-        for (account, extension, key, field) in lines.chain(trunks) {
+        for (account, extension, key, field) in venues.chain(lines).chain(trunks) {
             let Some(account) = account else {
                 let what = format!("`{field}` {extension} is an extension within an account, but no account is set");
                 self.fault(key, field, what, "write `account`");

@@ -283,6 +283,7 @@ fn user() -> impl Strategy<Value = Row> {
         let (extension, numbering) = (Some("101".parse().expect("it reads")), caller.map(|_| numbering()));
         let (digest, channels, srtp) = (Default::default(), 3, schema::Srtp::Optional);
         let row = User {
+            devices: Vec::new(),
             forwarding: None,
             media: None,
             voicemail: None,
@@ -328,6 +329,7 @@ fn row() -> impl Strategy<Value = Row> {
         let by_reason = on_failure.as_ref().map(|_| busy.into());
         Row::Number(
             Number {
+                texts_to: None,
                 number,
                 external_id: None,
                 account,

@@ -37,7 +37,7 @@ pub(super) static TASKS: [Task; 7] = [
     task(NumberAction::Delete, "delete", "Delete", "For unused numbers that you no longer hold."),
 ];
 
-const DESTINATIONS: [&str; 5] = ["to", "on_busy", "on_no_answer", "on_unreachable", "on_failure"];
+const DESTINATIONS: [&str; 6] = ["to", "on_busy", "on_no_answer", "on_unreachable", "on_failure", "texts_to"];
 
 /// The search of the list. Its text is a label if it has a letter, and otherwise the start of a number.
 pub(crate) fn search(cx: &Cx) -> NumberSearch {

@@ -17,9 +17,17 @@ use serde_json::{Value, json};
 const GROUP: &[&str] = &["members", "ring", "ring_seconds", "on_failure"];
 const MENU: &[&str] = &["options", "on_failure", "timeout_seconds", "retries", "invalid_prompt"];
 /// The same for a queue and a room. Agents log in and pause on the queue's live page.
-const QUEUE: &[&str] =
-    &["ring", "ring_seconds", "wrap_up_seconds", "music", "max_callers", "max_wait_seconds", "on_overflow"];
-const ROOM: &[&str] = &["pin", "moderator_pin", "wait_for_moderator", "max_participants"];
+const QUEUE: &[&str] = &[
+    "extension",
+    "ring",
+    "ring_seconds",
+    "wrap_up_seconds",
+    "music",
+    "max_callers",
+    "max_wait_seconds",
+    "on_overflow",
+];
+const ROOM: &[&str] = &["extension", "pin", "moderator_pin", "wait_for_moderator", "max_participants"];
 
 struct Editor<'c> {
     cx: &'c Cx,

@@ -12,10 +12,22 @@ use schema::{Kind, Right, RowKey};
 /// The card on a phone's page.
 pub(super) fn card(cx: &Cx, owner: &Owner, key: &RowKey) -> Markup {
     let url = owner.row_url(key);
+    let devices = cx.view().user(&key.id()).map(|user| user.devices.clone()).unwrap_or_default();
+    let unused = (1..=devices.len() + 1)
+        .map(|number| format!("device-{number}"))
+        .find(|name| devices.iter().all(|it| *it.name != **name));
+    let name = ui::Field::text(cx, "device", "Device name")
+        .value(unused.unwrap_or_default())
+        .hint("Each device gets its own password.")
+        .required();
     let body = html! {
         p { "An app or desk phone can fetch all its settings from a link or QR code." }
+        (ui::form(cx, format!("{url}/setup"), "Create setup links", name))
         div.row {
-            (ui::action(cx, format!("{url}/setup"), "Create setup links", Tone::Neutral))
+            @for device in &devices {
+                @let target = format!("{url}/remove-device?device={}", device.name);
+                (ui::action(cx, target, format!("Remove {}", device.name), Tone::Neutral))
+            }
             (ui::action(cx, format!("{url}/resync"), "Reload settings on the phone", Tone::Neutral))
         }
     };
@@ -35,12 +47,16 @@ pub(super) async fn create(cx: Cx) -> Reply {
     let owner = Owner::requested(&cx)?;
     let key = owner.row(&cx, Kind::User, cx.param("id"))?.key();
     let name = key.id();
-    let effect = "The phone gets a new password. Devices with the old password or an older link stop working.";
+    let device = cx.required("device")?;
+    let effect =
+        format!("Device {device} gets a new password, which replaces any earlier one. Other devices keep working.");
     let review = Review::new(format!("Create setup links for {name}")).effect(ui::notice(Tone::Warn, effect));
     let by = review.button("Create links").without_comment().confirm(&cx)?;
     let own = cx.headers.get("origin").and_then(|origin| origin.to_str().ok()).unwrap_or_default();
     let origin = portal_url(cx.tables(), cx.app.options.portal_url.as_deref()).unwrap_or_else(|| own.to_owned());
-    let created = provisioning::create_links((cx.tables(), cx.control()), (cx.audience(), by), &name, &origin).await?;
+    let created =
+        provisioning::create_links((cx.tables(), cx.control()), (cx.audience(), by), (&name, Some(device)), &origin)
+            .await?;
     let body = html! {
         (ui::notice(Tone::Good, "Use or copy a link now: it is not shown again. Keep it as secret as a password."))
         @for warning in &created.warnings { (ui::warning(warning)) }
@@ -51,6 +67,16 @@ pub(super) async fn create(cx: Cx) -> Reply {
         (phone_settings(&cx, &name, &created.password))
     };
     cx.page_with(format!("Set up phone {name}"), ui::primary_link(owner.row_url(&key), "Done"), body)
+}
+
+pub(super) async fn remove(cx: Cx) -> Reply {
+    let owner = Owner::requested(&cx)?;
+    let (key, device) = (owner.row(&cx, Kind::User, cx.param("id"))?.key(), cx.required("device")?);
+    let effect = ui::notice(Tone::Warn, "The device is disconnected, and its setup links stop working.");
+    let review = Review::new(format!("Remove device {device} of {}", key.id())).effect(effect);
+    let by = review.button("Remove device").without_comment().confirm(&cx)?;
+    provisioning::remove_device(cx.tables(), (cx.audience(), by), &key.id(), device).await?;
+    cx.redirect(owner.row_url(&key), "The device is removed.")
 }
 
 /// A template's title and instructions, and whether its phones may have a camera.

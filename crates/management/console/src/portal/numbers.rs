@@ -17,12 +17,13 @@ use std::sync::Arc;
 const BATCH: usize = 2_000;
 
 /// The fields with a destination, and their labels.
-const DESTINATIONS: [(&str, &str); 5] = [
+const DESTINATIONS: [(&str, &str); 6] = [
     ("to", "Send calls to"),
     ("on_busy", "If busy"),
     ("on_no_answer", "If not answered"),
     ("on_unreachable", "If unreachable"),
     ("on_failure", "On any other failure"),
+    ("texts_to", "Send texts to"),
 ];
 
 /// A destination in words. `other` is what the tables show of one that is not the customer's.

@@ -4,7 +4,7 @@ use schema::column::Column;
 use schema::{Kind, Right, SelfService};
 
 /// The keys that forms leave alone: hashes follow the password, and Tandem or imports write the others.
-const OMITTED: [&str; 7] = ["logo", "ha1", "ha1_sha256", "import", "audio", "file", "overrides"];
+const OMITTED: [&str; 8] = ["device", "logo", "ha1", "ha1_sha256", "import", "audio", "file", "overrides"];
 
 /// The columns that most rows of a table need. Any other table shows its required and its first few columns.
 const USUAL: &[(Kind, &str)] = &[
@@ -27,7 +27,7 @@ const USUAL: &[(Kind, &str)] = &[
     (Kind::Menu, "name account prompt on_failure hours on_closed holidays options"),
     (
         Kind::Queue,
-        "name account ring ring_seconds wrap_up_seconds music max_callers max_wait_seconds on_overflow agents",
+        "name account extension ring ring_seconds wrap_up_seconds music max_callers max_wait_seconds on_overflow agents",
     ),
     (Kind::Deck, "name currency base"),
     (Kind::Rate, "prefix destination rate connect_fee initial next from"),

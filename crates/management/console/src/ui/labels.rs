@@ -62,6 +62,7 @@ const LABELS: &[(&str, &str)] = &[
     ("on_busy", "If busy"),
     ("on_no_answer", "If unanswered"),
     ("on_unreachable", "If unreachable"),
+    ("texts_to", "Texts go to"),
     ("on_closed", "When closed"),
     ("on_overflow", "Overflow goes to"),
     ("group.hours", "Opening hours"),

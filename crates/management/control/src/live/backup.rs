@@ -78,7 +78,7 @@ impl Worker {
     fn new(control: &Arc<Control>, config: &Config, destination: Destination, runtime: tokio::runtime::Handle) -> Self {
         Self {
             control: Arc::clone(control),
-            parts: super::copies::backup_parts(),
+            parts: control.backup_parts.clone(),
             jobs: Arc::new(BackupJobs::new(destination)),
             runtime,
             every_ms: u64::from(config.every_hours) * 3_600_000,

@@ -263,8 +263,11 @@ impl Local {
             let shown = join_all(some.iter().map(|id| tokio::time::timeout(TIMEOUT, self.parts.calls.show_one(*id))));
             for summary in shown.await.into_iter().filter_map(|shown| shown.ok().flatten()) {
                 let passes = |trunk: &str| *summary.ingress_trunk == *trunk || *summary.egress_trunk == *trunk;
-                let is_party =
-                    |account: &str| *summary.ingress_account == *account || *summary.egress_account == *account;
+                let is_party = |account: &str| {
+                    [&summary.ingress_account, &summary.egress_account, &summary.remaining_account]
+                        .iter()
+                        .any(|it| ***it == *account)
+                };
                 let has_leg = |id: &str| *summary.ingress_call_id == *id || *summary.egress_call_id == *id;
                 if trunk.is_none_or(passes) && account.is_none_or(is_party) && call_id.is_none_or(has_leg) {
                     let row = self.row(&summary);
@@ -389,6 +392,7 @@ impl Local {
             attempts: summary.attempts,
             destination: summary.destination.map(|number| number.to_string()),
             payers: summary.payers.iter().filter(|name| !name.is_empty()).map(ToString::to_string).collect(),
+            remaining_account: explain::non_empty(&summary.remaining_account),
             departed_accounts: summary.departed_accounts.iter().map(ToString::to_string).collect(),
             emergency: summary.emergency,
             recording: summary.recording.as_ref().map(|state| if state.is_paused { "paused" } else { "on" }.to_owned()),

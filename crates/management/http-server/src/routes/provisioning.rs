@@ -3,11 +3,12 @@
 use super::rows::audience;
 use super::{AppState, Route};
 use crate::peer::Peer;
+use crate::request::Parameters;
 use crate::route::Content;
-use api::{Principal, Problem, Resynced, Scope, SetupLinks};
+use api::{Principal, Problem, Resynced, Scope, SetupLinks, SetupQuery};
 use axum::extract::{Path, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST};
-use axum::http::{HeaderMap, Method};
+use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::IntoResponse;
 use axum::{Extension, Json};
 use control::logins::portal_url;
@@ -16,10 +17,14 @@ use control::provisioning::{self, PATH};
 pub(super) fn routes() -> Vec<Route> {
     let user = |verb| format!("/api/v1/users/{{name}}/{verb}");
     vec![
-        Route::new(Method::POST, user("setup-links"), "Replaces a user's password, and returns links with it", links)
+        Route::new(Method::POST, user("setup-links"), "Returns links with a new password for a user or device", links)
             .scope(Scope::Tables)
             .for_customers()
+            .query::<SetupQuery>()
             .response::<SetupLinks>(),
+        Route::new(Method::DELETE, user("devices/{device}"), "Revokes a device's password and links", remove_device)
+            .scope(Scope::Tables)
+            .for_customers(),
         Route::new(Method::POST, user("resync"), "Asks a user's phones to download their settings again", resync)
             .scope(Scope::Tables)
             .for_customers()
@@ -35,6 +40,7 @@ async fn links(
     Extension(peer): Extension<Peer>,
     principal: Principal,
     Path(name): Path<String>,
+    Parameters(SetupQuery { device }): Parameters<SetupQuery>,
     headers: HeaderMap,
 ) -> Result<impl IntoResponse, Problem> {
     // The links go only to the client, so its own Host header can mislead no other party.
@@ -42,8 +48,18 @@ async fn links(
     let own = host.map(|host| format!("{}://{host}", if peer.is_https { "https" } else { "http" }));
     let origin = portal_url(&state.tables, state.portal_url.as_deref()).or(own).unwrap_or_default();
     let by = (audience(&principal, None)?, principal.sign(String::new(), format!("Create setup links for {name}")));
-    let links = provisioning::create_links((&state.tables, &*state.control), by, &name, &origin).await?;
+    let links =
+        provisioning::create_links((&state.tables, &*state.control), by, (&name, device.as_deref()), &origin).await?;
     Ok(([(CACHE_CONTROL, "no-store")], Json(links)))
+}
+
+async fn remove_device(
+    State(state): State<AppState>,
+    principal: Principal,
+    Path((name, device)): Path<(String, String)>,
+) -> Result<StatusCode, Problem> {
+    let by = (audience(&principal, None)?, principal.sign(String::new(), format!("Remove a device of {name}")));
+    provisioning::remove_device(&state.tables, by, &name, &device).await.map(|()| StatusCode::NO_CONTENT)
 }
 
 async fn resync(

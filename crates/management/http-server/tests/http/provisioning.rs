@@ -72,3 +72,26 @@ fn customer_sets_up_a_phone_only_within_its_rights_and_account() {
         assert!(status >= 400 && text.contains(error), "{error}: {text}");
     }
 }
+
+#[test]
+fn each_device_has_its_own_link_until_it_is_removed_or_the_password_changes() {
+    let mut server = server();
+    server.token = Some(token(&server, "customer", Role::Customer, Some("acme")));
+    let paths = ["desk", "app", "tablet"].map(|device| {
+        let (_, text) =
+            server.ask("POST", &format!("/api/v1/users/alice/setup-links?device={device}"), Some(json!({})));
+        let url = serde_json::from_str::<SetupLinks>(&text).expect(&text).links.remove(0).url;
+        url[url.find("/provision/").unwrap()..].to_owned()
+    });
+    let statuses = || paths.each_ref().map(|path| server.ask("GET", path, None).0);
+    assert_eq!(statuses(), [200; 3]);
+    assert_eq!(server.ask("DELETE", "/api/v1/users/alice/devices/app", None).0, 204);
+    let shown = server.json("/api/v1/users/alice")["device"].clone();
+    assert_eq!(shown, json!([{ "name": "desk" }, { "name": "tablet" }]));
+    change(&server, "PATCH", "users/alice", json!({ "device": shown, "extension": "177" }));
+    assert_eq!(statuses(), [200, 404, 200]);
+    let forged = json!({ "device": [{ "name": "x", "ha1": "0".repeat(32), "ha1_sha256": "0".repeat(64) }] });
+    assert_eq!(server.ask("PATCH", "/api/v1/users/alice", Some(forged)).0, 403);
+    link(&server, "alice", "settings.json");
+    assert_eq!(statuses(), [404; 3]);
+}

@@ -164,7 +164,7 @@ impl Learn {
         } else if self.signalled != Some(address) {
             let is_same_host = Some(address.ip()) == self.signalled_ip();
             let outside = self.bound_ip().or(self.extra().outside).filter(|_| is_same_host);
-            let left = self.source.filter(|source| *source != address);
+            let left = self.source.or(self.extra().chosen).filter(|source| *source != address);
             let source = self.source.filter(|source| *source == address);
             *self = Self { signalled: Some(address), source, ..self.restarted(now) };
             self.set_extra(Extra { outside, left, ..Extra::NONE });

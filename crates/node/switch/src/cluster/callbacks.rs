@@ -26,15 +26,23 @@ impl Wire for Message {
     type Protobuf = proto::EmergencyCallbacks;
 
     fn into_protobuf(self) -> Self::Protobuf {
-        let callbacks = self.0.into_iter().map(|(EmergencyCaller { number, party }, remaining_seconds)| {
-            EmergencyCallback { number: number.to_string(), party, remaining_seconds }
+        let callbacks = self.0.into_iter().map(|(EmergencyCaller { number, party, device }, remaining_seconds)| {
+            EmergencyCallback {
+                number: number.to_string(),
+                party,
+                device: device.map(|it| it.to_string()).unwrap_or_default(),
+                remaining_seconds,
+            }
         });
         proto::EmergencyCallbacks { callbacks: callbacks.collect() }
     }
 
     fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
         let list = message.callbacks.into_iter().map(|it| {
-            Some((EmergencyCaller { number: it.number.parse().ok()?, party: it.party }, it.remaining_seconds))
+            Some((
+                EmergencyCaller { number: it.number.parse().ok()?, party: it.party, device: it.device.parse().ok() },
+                it.remaining_seconds,
+            ))
         });
         list.collect::<Option<_>>().map(Self)
     }

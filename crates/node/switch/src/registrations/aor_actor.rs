@@ -98,6 +98,7 @@ impl State {
                 // Another node may have written the row since.
                 self.aor = self.registrar.contacts.wake(self.aor.name(), now);
                 let before = placed::edges(&self.aor);
+                self.aor.retain_grants(&super::grant::valid(&self.registrar.contexts.tables.view(), self.aor.name()));
                 let flow = placed::absolute(&self.registrar.cluster, *flow);
                 let mut services = Vec::new();
                 let outcome = reader::with_register(request, flow, (&name, grant), |register| {

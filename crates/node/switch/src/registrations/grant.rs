@@ -3,6 +3,7 @@
 
 use routing::View;
 use sip::digest::Ha1;
+use smallvec::SmallVec;
 
 /// A short hash of a credential. Never 0, which means unknown.
 pub(super) fn of_secret(ha1: &Ha1) -> u32 {
@@ -10,16 +11,23 @@ pub(super) fn of_secret(ha1: &Ha1) -> u32 {
     digits.unwrap_or_default().max(1)
 }
 
-/// Whether the bindings of `aor` are still valid, given `grant`, the hash of the credential that they were made with.
-/// Bindings from the previous release have no hash, and stay valid as long as the SIP user or trunk exists.
-pub(super) fn holds(view: &View, aor: &str, grant: u32) -> bool {
-    let Some((name, realm)) = aor.strip_prefix("sip:").and_then(|aor| aor.rsplit_once('@')) else { return false };
-    let secret = match realm {
-        "user.invalid" => view.user(name).map(|user| &user.ha1),
-        "trunk.invalid" => {
-            view.trunk(name).filter(|trunk| trunk.registers()).and_then(|trunk| trunk.ingress.as_ref()?.ha1.as_ref())
+/// The hashes of all credentials that may register `aor`.
+pub(super) fn valid(view: &View, aor: &str) -> SmallVec<[u32; 4]> {
+    match aor.strip_prefix("sip:").and_then(|aor| aor.rsplit_once('@')) {
+        Some((name, "user.invalid")) => {
+            view.user(name).into_iter().flat_map(|user| user.secrets()).map(of_secret).collect()
         }
-        _ => None,
-    };
-    secret.is_some_and(|secret| grant == 0 || grant == of_secret(secret))
+        Some((name, "trunk.invalid")) => {
+            let ingress = view.trunk(name).filter(|trunk| trunk.registers()).and_then(|trunk| trunk.ingress.as_ref());
+            ingress.into_iter().flat_map(|ingress| &ingress.ha1).map(of_secret).collect()
+        }
+        _ => SmallVec::new(),
+    }
+}
+
+/// Whether the credentials of `aor` are unchanged since its row was stored with `grant`. A row from an earlier release
+/// has none, and stays valid as long as the SIP user or trunk exists.
+pub(super) fn holds(view: &View, aor: &str, grant: u32) -> bool {
+    let valid = valid(view, aor);
+    !valid.is_empty() && (grant == 0 || grant == ::registrar::Aor::combined_grant(&valid))
 }

@@ -103,11 +103,13 @@ pub(super) async fn gather(registrar: &Arc<Registrar>, aor: &str) {
     }
 }
 
-/// Returns `aor` only if its SIP user or trunk and its password are still valid. This hides a registration that has not
-/// been revoked yet.
+/// `aor` without the bindings whose password is no longer valid, but which have not been revoked yet.
 fn allowed(registrar: &Registrar, aor: Option<Aor>) -> Option<Aor> {
     let view = registrar.contexts.tables.view();
-    aor.filter(|aor| grant::holds(&view, aor.name(), aor.grant()))
+    let mut aor = aor?;
+    let was_empty = aor.is_empty();
+    aor.retain_grants(&grant::valid(&view, aor.name()));
+    (was_empty || !aor.is_empty()).then_some(aor)
 }
 
 /// Converts an AoR's bindings to next hops that this node can use. If the node that a phone registered through is gone,

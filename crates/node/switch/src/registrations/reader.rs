@@ -64,7 +64,9 @@ pub(super) fn authenticate(registrar: &Registrar, request: &Message, flow: &Flow
     };
     let Some(name) = name else { return Asked::Refuse(400, "To names no user") };
     let (user, is_owner) = (domain.qualify(&name), credentials.username() == name);
-    let secret = secret(&view, &user).filter(|_| is_owner);
+    let of_user =
+        view.user(&user).map(|row| (row.name.to_string(), ::call::secret_of(row, &exchange, &credentials).clone()));
+    let secret = of_user.or_else(|| trunk_secret(&view, &user)).filter(|_| is_owner);
     match (exchange.verify(&credentials, secret.as_ref().map(|(_, ha1)| (&*user, ha1)), algorithm), secret) {
         (Verdict::Valid { .. }, Some((owner, ha1))) => Asked::User { name: owner, grant: grant::of_secret(&ha1) },
         (Verdict::Stale, _) => Asked::Challenge(exchange.challenge(algorithm, true)),
@@ -78,10 +80,7 @@ pub(super) fn authenticate(registrar: &Registrar, request: &Message, flow: &Flow
 }
 
 /// Looks up a digest username, and returns the name used in its AoR and its password hash (HA1).
-fn secret(view: &View, name: &str) -> Option<(String, Ha1)> {
-    if let Some(user) = view.user(name) {
-        return Some((user.name.to_string(), user.ha1.clone()));
-    }
+fn trunk_secret(view: &View, name: &str) -> Option<(String, Ha1)> {
     let trunk = view.trunk_by_username(name).filter(|trunk| trunk.registers())?;
     Some((trunk.name.to_string(), trunk.ingress.as_ref()?.ha1.clone()?))
 }

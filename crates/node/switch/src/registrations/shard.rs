@@ -149,8 +149,8 @@ impl State {
             }
             let mut aor = registrar.contacts.wake(&name, now);
             let before = placed::edges(&aor);
-            aor.revoke();
-            // Storing an empty AoR cannot fail.
+            aor.retain_grants(&grant::valid(&view, &name));
+            // The row exists already, so there is room for it.
             let _ = registrar.contacts.store(&aor, placed::turn(&registrar.cluster, &name), now);
             registrar.contacts.lacks_copy(&name);
             placed::notify_edges(registrar, &aor, &before);

@@ -240,7 +240,14 @@ impl Subscriptions {
         let login = credentials.username();
         let name = domain.qualify(&login);
         let (user, least) = (view.user(&name), view.digest_of(&name).unwrap_or_default());
-        match (exchange.verify(&credentials, user.map(|user| (&*name, &user.ha1)), least), user) {
+        match (
+            exchange.verify(
+                &credentials,
+                user.map(|user| (&*name, ::call::secret_of(user, &exchange, &credentials))),
+                least,
+            ),
+            user,
+        ) {
             (Verdict::Valid { .. }, Some(user)) => Ok(Arc::clone(user)),
             (Verdict::Stale, Some(_)) => Err(ask(least, true)),
             (Verdict::Malformed, _) => Err(refuse(400)),

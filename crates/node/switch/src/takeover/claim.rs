@@ -327,7 +327,7 @@ impl Claims {
             tracing::debug!(call = %id, ?silent, "takeover: skipping a call of a failed node; its checkpoint is so old that the call has probably ended");
             metrics::counter!("tandem_takeover_calls_total", "result" => "stale").increment(1);
             if is_ringing && silent <= STALE && !here.takeover.postponed.insert(here, incarnation, &call, entry) {
-                super::postponed::end_unseen(here, entry);
+                super::reclaim::end_unseen(here, *call, entry.alive);
             }
             return ClaimOutcome::Never;
         }

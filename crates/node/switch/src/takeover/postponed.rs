@@ -17,18 +17,16 @@ use super::claim::STALE_SETUP;
 use super::claim::{Restored, count_channels};
 use super::conversations::ENOUGH;
 use super::probes::{self, Found};
-use super::reclaim::{self, StoredTeardown};
+use super::reclaim::{self};
 use super::records::others;
 use crate::calls::Calls;
 use crate::calls::message::CallMessage;
 use crate::calls::slot::CallSlot;
-use crate::effects::check_stored;
 use crate::replication::store::Entry;
 use crate::replication::wire::{Census, LinkedCall, NodeIncarnation, POSTPONES};
+use ::call::Summary;
 use ::call::record::ENDED_ELSEWHERE;
-use ::call::record::Record;
 use ::call::{Call, CallId, Input, RemoteParty};
-use ::call::{Effect, Summary};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use placement::Liveness;
@@ -339,7 +337,7 @@ impl State {
 
     fn end(&mut self, here: &Arc<Calls>, id: CallId) -> bool {
         let Some(call) = self.calls.get(&id) else { return false };
-        end_unseen(here, &call.entry);
+        reclaim::end_unseen(here, *restore(here, &call.entry, supervise::now()), call.entry.alive);
         self.remove(here, id);
         true
     }
@@ -386,26 +384,6 @@ impl State {
 fn restore(here: &Calls, entry: &Entry, now: Now) -> Box<Call> {
     let restored = here.contexts.restore(&entry.state(), now.mono.since(entry.written), now);
     Box::new(restored.expect("the checkpoint was readable when the call was postponed"))
-}
-
-/// Sends what ends a call to its parties, without taking it over. Its rows become observations, because its former node
-/// knows better how long it lasted.
-pub(super) fn end_unseen(here: &Arc<Calls>, entry: &Entry) {
-    let (now, mut teardowns) = (supervise::now(), Vec::new());
-    let mut call = restore(here, entry, now);
-    call.mark_overdue();
-    here.contexts.with(|cx| {
-        call.take_over(cx, now, now.mono.since(entry.alive));
-        call.give_up(cx, now);
-    });
-    while let Some(effect) = call.poll_effect() {
-        if let Effect::Record(Record::End(row) | Record::Close(row)) = &effect {
-            check_stored(here.effects.records.hold(row));
-        }
-        teardowns.extend(StoredTeardown::of(effect));
-    }
-    here.effects.records.abandon(call.id());
-    reclaim::send(here, teardowns);
 }
 
 /// Whether a node's SIP port is closed, or an operator has removed it.

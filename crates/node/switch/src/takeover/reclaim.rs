@@ -10,8 +10,10 @@ use crate::calls::Calls;
 use crate::calls::message::{CallMessage, Move};
 use crate::calls::slot::CallSlot;
 use crate::cluster::Wire as _;
+use crate::effects::check_stored;
 use crate::replication::wire::{Holding, Known, LOCATES, Located, Message, NodeIncarnation};
-use ::call::{CallId, Effect};
+use ::call::record::Record;
+use ::call::{Call, CallId, Effect};
 use bytes::Bytes;
 use mesh::Kind;
 use parking_lot::Mutex;
@@ -425,6 +427,25 @@ async fn ask(
         _ => Holding::Nothing,
     };
     Some(calls.iter().map(holding).collect())
+}
+
+/// Sends what ends a call to its parties, without taking it over. Its rows become observations, because its former node
+/// knows better how long it lasted.
+pub(super) fn end_unseen(here: &Arc<Calls>, mut call: Call, alive: Instant) {
+    let (now, mut teardowns) = (supervise::now(), Vec::new());
+    call.mark_overdue();
+    here.contexts.with(|cx| {
+        call.take_over(cx, now, now.mono.since(alive));
+        call.give_up(cx, now);
+    });
+    while let Some(effect) = call.poll_effect() {
+        if let Effect::Record(Record::End(row) | Record::Close(row)) = &effect {
+            check_stored(here.effects.records.hold(row));
+        }
+        teardowns.extend(StoredTeardown::of(effect));
+    }
+    here.effects.records.abandon(call.id());
+    send(here, teardowns);
 }
 
 #[cfg(test)]

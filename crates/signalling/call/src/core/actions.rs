@@ -76,7 +76,7 @@ impl Core {
         (action.state() != ActionState::Queued).then(|| (SIDES[usize::from(action.is_for_caller())], action))
     }
 
-    /// Whether [`Core::transfer`] is that of an action.
+    /// Whether transfer is that of an action.
     pub(crate) fn has_transfer_action(&self) -> bool {
         self.action().is_some_and(|(_, action)| action.kind() == ActionKind::Transfer)
     }

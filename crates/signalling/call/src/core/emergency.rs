@@ -28,7 +28,8 @@ impl Core {
 
     /// Like [`Self::has_emergency_service`], without the other calls of a bridge.
     pub(crate) fn has_own_emergency_service(&self) -> bool {
-        let ringing = self.transfer.as_ref().filter(|transfer| transfer.rings).and_then(|it| it.refer.as_deref());
+        let ringing =
+            self.change.transfer.as_ref().filter(|transfer| transfer.rings).and_then(|it| it.refer.as_deref());
         self.calls_emergency_service() || self.is_linked_to_emergency() || ringing.is_some_and(names_emergency_call)
     }
 

@@ -5,6 +5,7 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::encryption::{key_maker, link_of, srtp_policy_of};
+use crate::core::pending::OfferedCodecs;
 use crate::effect::MediaSide;
 use crate::identity::source::Source;
 use crate::media::{Codecs, LinkSecurity, Media, Recording, Services, codecs_of, is_keyed, is_shaken};
@@ -23,6 +24,8 @@ pub(crate) struct Newcomer<'a> {
     pub(crate) needs_relay: bool,
     /// It cannot answer the other party's keys, for example because it has made an offer itself.
     pub(crate) needs_own_keys: bool,
+    /// Its offer, if it has called in.
+    pub(crate) offer: Option<&'a sip::sdp::Session>,
     pub(crate) is_emergency: bool,
 }
 
@@ -30,7 +33,16 @@ impl Core {
     /// Describes a party that enters through Replaces.
     pub(crate) fn guest(&self, side: MediaSide, source: Option<Source>, link: LinkSecurity) -> Newcomer<'static> {
         let is_emergency = self.is_emergency();
-        Newcomer { side, source, link, dids: [None; 2], needs_relay: false, needs_own_keys: false, is_emergency }
+        Newcomer {
+            side,
+            source,
+            link,
+            dids: [None; 2],
+            needs_relay: false,
+            needs_own_keys: false,
+            offer: None,
+            is_emergency,
+        }
     }
 
     /// The party that a new one on `side` would meet.
@@ -38,7 +50,28 @@ impl Core {
         if side == MediaSide::B && self.is_placed() {
             return Some(stand_in(&self.caller.as_ref()?.source));
         }
-        if self.invite.is_some() { Some(self.caller.as_ref()?.source.clone()) } else { self.party(side.other()) }
+        if self.setup.invite.is_some() { Some(self.caller.as_ref()?.source.clone()) } else { self.party(side.other()) }
+    }
+
+    /// Whether the call may be transcoded between these `parties` although neither has asked for that.
+    pub(crate) fn may_transcode(&self, env: &Env<'_>, parties: [Option<&Source>; 2]) -> bool {
+        let is_forbidden = parties.into_iter().filter_map(|party| party?.trunk()).any(|it| it.no_automatic_transcoding);
+        !(is_forbidden || env.settings.engine_budget.is_spent())
+            || self.is_emergency()
+            || self
+                .setup
+                .route
+                .as_ref()
+                .and_then(|route| route.requester.as_ref())
+                .is_some_and(|it| it.caller.emergency)
+    }
+
+    fn needs_transcoding(&self, new: &Newcomer<'_>, callers_offer: Option<&sip::sdp::Session>) -> bool {
+        let others = || callers_offer.cloned().or_else(|| self.media.capabilities(new.side.other()));
+        self.change.transfer.as_ref().is_some_and(|transfer| transfer.codecs == OfferedCodecs::Transcoded)
+            || new
+                .offer
+                .is_some_and(|offer| others().is_some_and(|others| crate::media::lacks_common_codec(offer, &others)))
     }
 
     /// Applies both parties' settings to the `handover`, or without one to the call's own media. Returns the new
@@ -51,8 +84,10 @@ impl Core {
     ) -> (Srtp, Option<Recording>) {
         let Newcomer { side, is_emergency, .. } = *new;
         let (other, callers_offer) = (self.opposite(side), self.callers_offer().ok().flatten());
-        let is_exempt = handover.is_some() || self.invite.is_some() || self.has_emergency_service();
-        let unanswered = self.caller.as_deref().filter(|_| self.invite.is_some());
+        let is_exempt = handover.is_some() || self.setup.invite.is_some() || self.has_emergency_service();
+        let transcodes = self.needs_transcoding(new, callers_offer.as_deref())
+            && self.may_transcode(env, [other.as_ref(), new.source.as_ref()]);
+        let unanswered = self.caller.as_deref().filter(|_| self.setup.invite.is_some());
         let media = handover.unwrap_or(&mut self.media);
         let parties = [other.as_ref(), new.source.as_ref()];
         // Codec lists do not restrict emergency calls.
@@ -61,12 +96,12 @@ impl Core {
         let origins = parties.map(|party| party.map(Source::origin));
         let recording = Recording::of(origins, new.dids, is_emergency);
         let is_relayed = new.needs_relay || recording.is_some() || !media.bypasses();
-        let services = match &self.transfer {
-            Some(transfer) if transfer.transcodes => {
-                Some(Services::transcoding(env, by_side(side, origins), is_emergency))
-            }
-            _ => Services::between(env, by_side(side, origins), is_emergency).filter(|_| is_relayed),
+        let services = if transcodes {
+            Some(Services::transcoding(env, by_side(side, origins), is_emergency))
+        } else {
+            Services::between(env, by_side(side, origins), is_emergency)
         };
+        let services = services.filter(|_| is_relayed);
         if unanswered.is_some() {
             media.set_services(services);
             media.security = None;

@@ -34,6 +34,8 @@ pub(crate) struct Party {
     pub(crate) is_withheld: bool,
     /// The account that dialled it. It has presented no caller ID then, and may be a private forwarding number.
     dialled_by: Option<String>,
+    /// It is one of our customers, and is not reached through a carrier.
+    is_customer: bool,
 }
 
 impl Party {
@@ -63,6 +65,7 @@ impl Party {
             account: source.account().to_string(),
             user: source.user_name().unwrap_or_default().to_string(),
             is_withheld,
+            is_customer: source.trunk().is_some_and(|trunk| trunk.is_local_party()) || source.dials_through_us(),
             dialled_by: (!is_caller).then(|| dialled_by.to_string()),
             ..Self::default()
         };
@@ -85,24 +88,38 @@ impl Party {
         Some(party)
     }
 
+    /// Whether the linked call on `leg` describes its party. One on an earlier release does not.
+    pub(crate) fn is_described(leg: &Leg) -> bool {
+        Uri::parse(leg.dialog.remote_target()).is_some_and(|contact| contact.params.has("account"))
+    }
+
     /// The party that the linked call on `leg` has described.
     pub(crate) fn of_link(leg: &Leg) -> Option<Self> {
         let contact = Uri::parse(leg.dialog.remote_target())?;
-        if !contact.params.has("account") {
-            // The linked call's node runs an earlier release.
+        if !Self::is_described(leg) {
             let number = NameAddr::parse(leg.dialog.remote())?.parsed_uri()?.number()?;
             return (!is_anonymous(&number)).then(|| Self { number, ..Self::default() });
         }
         let text = |key| contact.params.get(key).and_then(unescape).unwrap_or_default();
         let [account, user, number, extension, name] = ["account", "sip-user", "number", "extension", "name"].map(text);
         let dialled_by = contact.params.has("dialled-by").then(|| text("dialled-by"));
-        Some(Self { account, user, number, extension, name, is_withheld: contact.params.has("withheld"), dialled_by })
+        Some(Self {
+            account,
+            user,
+            number,
+            extension,
+            name,
+            is_withheld: contact.params.has("withheld"),
+            dialled_by,
+            is_customer: contact.params.has("customer"),
+        })
     }
 
     /// The URI parameters that describe the party to a linked call.
     pub(super) fn link_parameters(&self) -> String {
-        let Self { account, user, number, extension, name, is_withheld, dialled_by } = self;
+        let Self { account, user, number, extension, name, is_withheld, dialled_by, is_customer } = self;
         let mut text = String::from(if *is_withheld { ";withheld" } else { "" });
+        text.extend(is_customer.then_some(";customer"));
         let fields =
             [("account", account), ("sip-user", user), ("number", number), ("extension", extension), ("name", name)];
         for (key, value) in fields.into_iter().chain(dialled_by.iter().map(|account| ("dialled-by", account))) {
@@ -134,6 +151,11 @@ impl Party {
 
     pub(crate) fn is_of(&self, account: &str) -> bool {
         !account.is_empty() && self.account == account
+    }
+
+    /// Whether it is an outside phone that `account` has dialled, such as an employee's mobile.
+    pub(crate) fn is_outside_line_of(&self, account: &str) -> bool {
+        !self.is_customer && self.dialled_by.as_deref() == Some(account)
     }
 
     /// The caller ID of a leg that `payer` dials for this party, which it knows as `number`. The payer's colleagues see

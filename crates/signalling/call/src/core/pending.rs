@@ -41,12 +41,23 @@ pub(crate) struct TransferReinvite {
     /// The codec in which the party heard a menu or stream. It is transcoded if the party rejects the offer. Not
     /// checkpointed.
     pub(crate) former_codec: Option<transcoder::Codec>,
+    /// It has no SDP, so that the party offers all its codecs (RFC 3725 §7). Not checkpointed.
+    pub(crate) asks_for_offer: bool,
 }
 
 impl TransferReinvite {
     /// A re-INVITE for a party that was joined with a new peer.
     pub(crate) const fn new(side: MediaSide, at: Instant) -> Self {
-        Self { side, at: Some(at), tries: 0, answers: false, vital: true, may_be_rejected: false, former_codec: None }
+        Self {
+            side,
+            at: Some(at),
+            tries: 0,
+            answers: false,
+            vital: true,
+            may_be_rejected: false,
+            former_codec: None,
+            asks_for_offer: false,
+        }
     }
 
     /// An optional re-INVITE, which reports that the other party changed its address or the media that it accepts.
@@ -72,6 +83,17 @@ pub(crate) struct PortCheck {
     pub(crate) checks_both: bool,
 }
 
+/// What a new party is offered. Each rejection with 488 leads to the next.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum OfferedCodecs {
+    /// Those that the remaining party has named so far.
+    Known,
+    /// Those in a fresh offer of the remaining party.
+    Refreshed { may_transcode: bool },
+    /// Also those that the media engine can convert.
+    Transcoded,
+}
+
 /// The step of an answered call that replaces one party with a new one.
 #[derive(Clone, Debug)]
 pub(crate) struct Transfer {
@@ -82,8 +104,8 @@ pub(crate) struct Transfer {
     pub(crate) subscription: Option<Subscription>,
     /// The new party is ringing, or has been.
     pub(crate) rings: bool,
-    /// The new party has rejected the remaining party's own codecs. Not checkpointed.
-    pub(crate) transcodes: bool,
+    /// Not checkpointed.
+    pub(crate) codecs: OfferedCodecs,
     /// The relay's ports, if they have been changed or configured for the new party.
     pub(crate) ports: Option<Ports>,
     /// The new party's SDP, while the remaining party hears its early media.
@@ -92,7 +114,7 @@ pub(crate) struct Transfer {
 
 impl Transfer {
     pub(crate) fn new(by: MediaSide, refer: Option<Arc<Message>>, subscription: Option<Subscription>) -> Box<Self> {
-        Box::new(Self { by, refer, subscription, rings: false, transcodes: false, ports: None, early: None })
+        Box::new(Self { by, refer, subscription, rings: false, codecs: OfferedCodecs::Known, ports: None, early: None })
     }
 }
 

@@ -40,7 +40,7 @@ impl Core {
     /// Whether the call's transfer is the dialling of a menu, queue or stream. It can be cancelled at any time, because
     /// the program dials again from its position.
     pub(crate) fn is_program_dialling(&self) -> bool {
-        self.transfer.as_ref().is_some_and(|it| it.refer.is_none() && self.program(it.by).is_some())
+        self.change.transfer.as_ref().is_some_and(|it| it.refer.is_none() && self.program(it.by).is_some())
             && !self.has_transfer_action()
             && !self.has_emergency_service()
     }

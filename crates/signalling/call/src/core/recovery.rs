@@ -72,7 +72,7 @@ impl Core {
                 reconnects = true;
             }
         }
-        let has_moved = path == 0 && (self.takeovers > 0 || leg.flow.edge != 0);
+        let has_moved = path == 0 && (self.takeover.count > 0 || leg.flow.edge != 0);
         if has_moved && let Some(inbound) = self.inbound_flow(side, env.locals) {
             fallbacks.push(inbound);
             reconnects = true;
@@ -81,7 +81,7 @@ impl Core {
             return;
         }
         // Only the loss or restart of a node justifies a longer wait. Otherwise silence means that the party is gone.
-        let may_be_cut_off = reconnects && (self.takeovers > 0 || leg.flow.edge != 0);
+        let may_be_cut_off = reconnects && (self.takeover.count > 0 || leg.flow.edge != 0);
         let timeout = absence(client.purpose).filter(|_| may_be_cut_off).unwrap_or_default().max(timers.give_up());
         client.prolong(timeout.saturating_sub(timers.give_up()));
         // Retry sooner during a takeover, because the party may have no audio until it responds.

@@ -28,14 +28,14 @@ const MOST_WAITING: usize = 8;
 pub(crate) fn is_offered(core: &Core, caller: &Caller, attempt: &Try) -> bool {
     let callee = attempt.plan.target.trunk();
     // Towards the members of a ring-all group and the target of a transfer, we acknowledge in place of the caller.
-    let is_absorbed = core.invite.is_none() || (attempt.is_parallel && caller.options.contains(&OPTION));
+    let is_absorbed = core.setup.invite.is_none() || (attempt.is_parallel && caller.options.contains(&OPTION));
     let stands_in = is_absorbed && !is_prack_per_leg(caller, callee);
     (stands_in || prack_of(callee) == Prack::Local) && (has_offer(core) || makes_offer(caller, callee))
 }
 
 /// Whether the party that a new leg will meet has made an offer. In a transfer it always has.
 pub(crate) fn has_offer(core: &Core) -> bool {
-    core.invite.as_ref().is_none_or(|invite| invite.has_sdp())
+    core.setup.invite.as_ref().is_none_or(|invite| invite.has_sdp())
 }
 
 /// Whether the caller wants reliable responses from us, when the legs are separate.
@@ -108,7 +108,7 @@ pub(crate) fn send(
     if !is_reliable {
         return core.respond(env, server, code, finish(reply));
     }
-    let own = core.reliability.get_or_insert_default();
+    let own = core.setup.reliability.get_or_insert_default();
     if own.waiting.len() >= MOST_WAITING {
         return;
     }
@@ -119,14 +119,20 @@ pub(crate) fn send(
     let (code, bytes) = trunk_rules::sent_response(core, server, code, finish(reply));
     let bytes = sip_i::sent_response(core, server, code, bytes);
     let has_sdp = Message::parse(bytes.clone()).is_ok_and(|response| response.has_sdp());
-    core.reliability.get_or_insert_default().waiting.push_back(Waiting { tag: tag.into(), rseq, code, bytes, has_sdp });
+    core.setup.reliability.get_or_insert_default().waiting.push_back(Waiting {
+        tag: tag.into(),
+        rseq,
+        code,
+        bytes,
+        has_sdp,
+    });
     if is_first {
         transmit(core, env, env.settings.timers.t1());
     }
 }
 
 fn transmit(core: &mut Core, env: &Env<'_>, interval: Duration) {
-    let (Some(own), Some(caller)) = (&mut core.reliability, &core.caller) else { return };
+    let (Some(own), Some(caller)) = (&mut core.setup.reliability, &core.caller) else { return };
     own.resend = own.waiting.front().map(|_| (env.now.mono + interval, interval));
     if let Some(Waiting { code, bytes, .. }) = own.waiting.front().cloned() {
         core.respond_as_is(env, caller.server, code, bytes);
@@ -135,7 +141,7 @@ fn transmit(core: &mut Core, env: &Env<'_>, interval: Duration) {
 
 /// Notes a request that may be the caller's PRACK.
 pub(crate) fn on_request(core: &mut Core, env: &Env<'_>, request: &Message) {
-    let Some(own) = core.reliability.as_mut().filter(|_| request.method() == Method::Prack) else { return };
+    let Some(own) = core.setup.reliability.as_mut().filter(|_| request.method() == Method::Prack) else { return };
     let rseq = request.get(Name::RAck).and_then(RAck::parse).map(|rack| rack.rseq);
     if own.waiting.pop_front_if(|first| Some((first.rseq, &*first.tag)) == rseq.zip(request.to_tag())).is_some() {
         transmit(core, env, env.settings.timers.t1());
@@ -145,7 +151,7 @@ pub(crate) fn on_request(core: &mut Core, env: &Env<'_>, request: &Message) {
 /// Retransmits with doubling intervals. After about 16 T1 the response is given up, and the call continues: RFC 3262
 /// §3 suggests rejecting it after 64 T1, but an answer that waits for the PRACK would be lost by then.
 pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) {
-    let Some(own) = &mut core.reliability else { return };
+    let Some(own) = &mut core.setup.reliability else { return };
     own.reserves_until.take_if(|until| *until <= env.now.mono);
     let Some((_, interval)) = own.resend.filter(|(at, _)| *at <= env.now.mono) else { return };
     if interval >= 8 * env.settings.timers.t1() {
@@ -157,5 +163,5 @@ pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) {
 /// Whether the 2xx must wait for the PRACK of a response with SDP (RFC 3262 §3), or for the caller's preconditions.
 pub(crate) fn delays_answer(core: &Core) -> bool {
     let waits = |own: &Reliability| own.reserves_until.is_some() || own.waiting.iter().any(|waiting| waiting.has_sdp);
-    core.reliability.as_deref().is_some_and(waits)
+    core.setup.reliability.as_deref().is_some_and(waits)
 }

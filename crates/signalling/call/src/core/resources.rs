@@ -28,6 +28,15 @@ impl GrantedHops {
         }
     }
 
+    /// Puts the registered contact at `address` first or, if a new connection has changed its port, those on its host.
+    pub(crate) fn prefer(&mut self, address: std::net::SocketAddr) {
+        let has_exact = self.0.iter().any(|hop| hop.remote == address);
+        let is_preferred =
+            |hop: &Hop| hop.flow.is_some() && (hop.remote == address || !has_exact && hop.remote.ip() == address.ip());
+        self.0.iter_mut().filter(|hop| is_preferred(hop)).for_each(|hop| hop.q = u16::MAX);
+        self.0.make_contiguous().sort_by_key(|hop| !is_preferred(hop));
+    }
+
     /// Removes and returns all hops but the first.
     pub(crate) fn split_rest(&mut self) -> Self {
         Self(self.0.split_off(self.0.len().min(1)))

@@ -62,7 +62,7 @@ fn callers_trunk(core: &Core) -> Option<&Arc<Trunk>> {
 /// The trunks of the party that sent a message within a dialog, and of the party opposite.
 fn ends<'c>(core: &'c Core, message: &Message) -> [Option<&'c Arc<Trunk>>; 2] {
     let pairs = core.paths.iter().flat_map(|path| [0_usize, 1].map(|at| (&path.legs[at], Some(&path.legs[1 - at]))));
-    let mut pairs = pairs.chain(core.transferor.iter().map(|transferor| (&transferor.leg, None)));
+    let mut pairs = pairs.chain(core.change.transferor.iter().map(|transferor| (&transferor.leg, None)));
     let Some((leg, other)) = pairs.find(|(leg, _)| leg.dialog.matches(message)) else { return [None; 2] };
     [core.trunk_of(leg), other.and_then(|other| core.trunk_of(other))]
 }
@@ -159,7 +159,8 @@ pub(crate) fn sent_invite(
     let mut body = Body::of(&invite);
     if !passes(mode(caller.source.trunk()), to) {
         body.set(None);
-    } else if let Some(original) = core.invite.as_ref().filter(|original| invite.has_sdp() && !original.has_sdp()) {
+    } else if let Some(original) = core.setup.invite.as_ref().filter(|original| invite.has_sdp() && !original.has_sdp())
+    {
         // Our own offer has replaced the caller's body.
         body.copy_from(original);
     }

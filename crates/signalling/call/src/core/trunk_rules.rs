@@ -73,15 +73,16 @@ impl Core {
 
     /// Whether a message with this Call-ID may still be sent or received.
     fn uses_call_id(&self, call_id: &str) -> bool {
-        let apart = self.transferor.iter().map(|it| &it.leg).chain(self.replacement.iter().map(|it| &it.leg));
+        let apart =
+            self.change.transferor.iter().map(|it| &it.leg).chain(self.change.replacement.iter().map(|it| &it.leg));
         self.paths.iter().flat_map(|path| &path.legs).chain(apart).any(|leg| leg.dialog.call_id() == call_id)
-            || self.invite.as_ref().is_some_and(|invite| invite.call_id() == call_id)
+            || self.setup.invite.as_ref().is_some_and(|invite| invite.call_id() == call_id)
             || self.tx.clients.iter().filter_map(|client| client.request.as_ref()).any(|it| it.call_id() == call_id)
     }
 
     /// The last negotiated SDP of the party that a message is from or for. A transfer's target has none yet.
     fn negotiated_with(&self, message: &Message) -> Option<Bytes> {
-        let paths = self.paths.iter().take(if self.invite.is_some() { usize::MAX } else { 1 });
+        let paths = self.paths.iter().take(if self.setup.invite.is_some() { usize::MAX } else { 1 });
         let mut legs = paths.flat_map(|path| path.legs.iter().zip(SIDES));
         let (_, side) = legs.find(|(leg, _)| leg.dialog.call_id() == message.call_id())?;
         self.media.legs[side.index()].remote.clone()
@@ -129,7 +130,7 @@ impl LegRules {
         // What rules write into a received message is checked for a withheld number only during setup.
         let is_withheld =
             leg.is_hidden && (leg.attempt > 0 && !trunk.is_trusted() || scope.phases == [Phase::Received]);
-        let (id, invite) = (core.id, core.invite.clone());
+        let (id, invite) = (core.id, core.setup.invite.clone());
         let header = |name: &str| headers_of(invite.as_deref()?).find(|it| it.name.eq_ignore_ascii_case(name));
         let scope = Scope {
             method: message.method().token(),
@@ -297,7 +298,7 @@ pub(crate) fn sent_response(core: &mut Core, server: u32, code: u16, bytes: Byte
     let (code, bytes) = failure.and_then(|response| map(core, &trunk, 0, &response)).unwrap_or((code, bytes));
     let rewritten = leg.and_then(|leg| {
         let response = parsed(&bytes)?;
-        let offer = core.invite.as_ref().and_then(|invite| invite.sdp());
+        let offer = core.setup.invite.as_ref().and_then(|invite| invite.sdp());
         let negotiated = core.negotiated_with(&response).or(offer).unwrap_or_default();
         leg.rewrite(core, &response, Scope { negotiated: &negotiated, ..scope(phases) })
     });

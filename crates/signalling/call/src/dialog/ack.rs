@@ -66,6 +66,6 @@ pub(crate) fn is_for_contact(core: &Core, env: &Env<'_>, ack: &sip::Message, flo
     let ours = ours.trim_matches(['<', '>']);
     // Rules may change everything in our Contact but its address.
     let address = |uri| Uri::parse(uri).map(|uri| (uri.host, uri.port));
-    !core.has_same_address
+    !core.takeover.has_same_address
         && (ours == ack.uri() || core.rules_for(ack).is_some() && address(ours) == address(ack.uri()))
 }

@@ -57,7 +57,12 @@ impl Core {
     pub(crate) fn refuse_open(&mut self, env: &Env<'_>) {
         let setup = self.caller.as_ref().map_or(0, |caller| caller.server);
         // Like the caller's INVITE, one that waits to replace it outlasts a failed attempt.
-        let waiting = self.replacement.as_ref().filter(|_| self.invite.is_some()).map_or(0, |pending| pending.server);
+        let waiting = self
+            .change
+            .replacement
+            .as_ref()
+            .filter(|_| self.setup.invite.is_some())
+            .map_or(0, |pending| pending.server);
         let status = |server: &Server| if server.method == Method::Invite { 487 } else { 481 };
         self.refuse_each(env, |_, server| (![setup, waiting].contains(&server.id)).then(|| status(server)));
     }

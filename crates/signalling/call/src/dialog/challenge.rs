@@ -50,7 +50,7 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, client: u32, sent: Bytes, c
 
 /// The next CSeq number in the request's dialog (RFC 3261 §22.2).
 fn next_seq(core: &mut Core, former: &Message, is_fire_and_forget: bool) -> u32 {
-    let transferor = core.transferor.as_mut().map(|transferor| &mut transferor.leg);
+    let transferor = core.change.transferor.as_mut().map(|transferor| &mut transferor.leg);
     let recorders = core.siprec.as_deref_mut().into_iter().flatten().filter_map(|session| session.leg.as_mut());
     let legs = core.paths.iter_mut().flat_map(|path| &mut path.legs).chain(transferor).chain(recorders);
     let Some(dialog) = legs.map(|leg| &mut leg.dialog).find(|dialog| dialog.has_sent(former)) else {

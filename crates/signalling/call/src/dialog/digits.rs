@@ -69,7 +69,7 @@ pub(crate) fn send_next(core: &mut Core, env: &Env<'_>) {
     }
     let Some((to, digit)) = services.outgoing_digits.pop_front() else { return };
     let Some(key) = digit.key() else { return };
-    let path = if core.invite.is_some() { core.paths.len().saturating_sub(1) } else { 0 };
+    let path = if core.setup.invite.is_some() { core.paths.len().saturating_sub(1) } else { 0 };
     let body = format!("Signal={key}\r\nDuration={}\r\n", digit.duration_ms);
     let content_type = "application/dtmf-relay";
     let request = Request { path, content_type, ..Request::new(env, "INFO", Purpose::Digit, body.as_bytes()) };

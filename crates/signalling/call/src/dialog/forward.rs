@@ -86,7 +86,7 @@ fn identity_of_sender(
     Incoming { side, message, .. }: &Incoming,
 ) -> Option<ConnectedIdentity> {
     let leg = match message.to_tag() {
-        None => &core.replacement.as_ref()?.leg,
+        None => &core.change.replacement.as_ref()?.leg,
         Some(_) => core.leg(*side).filter(|_| core.is_linked(*side))?,
     };
     ConnectedIdentity::new(core, env, leg, side.other())
@@ -215,14 +215,14 @@ pub(crate) fn late_answer(core: &mut Core, env: &Env<'_>, side: MediaSide, clien
     let is_settled = core.has_made_offer() && core.tx.client(client).is_some_and(|it| it.purpose == Purpose::Setup);
     if is_settled {
         core.media.settle_own_offer();
-        core.reinvite = Some(TransferReinvite::news(side.other(), env.now.mono));
+        core.change.reinvite = Some(TransferReinvite::news(side.other(), env.now.mono));
     }
     let (other, before) = (side.other(), core.media.last(side.other()));
     let answered = answered(core, side, message);
     if client == local::OWN_OFFER && core.needs_offer(other) && core.media.last(other) != before {
         // That party has had no part in this exchange, which may have begun or ended a hold.
-        core.reinvite =
-            core.reinvite.filter(|it| it.side == other).or(Some(TransferReinvite::news(other, env.now.mono)));
+        core.change.reinvite =
+            core.change.reinvite.filter(|it| it.side == other).or(Some(TransferReinvite::news(other, env.now.mono)));
     }
     if let Err(sip::sdp::Error::NoKeys) = answered {
         // No further negotiation is possible, and unencrypted media is not allowed.

@@ -59,26 +59,27 @@ impl Core {
     /// events are returned unchanged. No response is sent meanwhile, so over UDP the request is retransmitted if this
     /// node fails. Only one request is deferred; [`glare`] handles a second one.
     pub(crate) fn hold_back(&mut self, event: Event) -> Option<Event> {
-        if self.held.is_some() || !self.is_too_soon(&event) {
+        if self.deferred.held.is_some() || !self.is_too_soon(&event) {
             return Some(event);
         }
-        self.held = Some(Box::new(event));
+        self.deferred.held = Some(Box::new(event));
         None
     }
 
     /// Returns the request that was deferred until the ACK of our 2xx, once it may proceed.
     pub(crate) fn let_on(&mut self, env: &Env<'_>) -> Option<Event> {
-        if self.held.as_ref().is_none_or(|event| self.is_too_soon(event)) {
+        if self.deferred.held.as_ref().is_none_or(|event| self.is_too_soon(event)) {
             return None;
         }
-        let event = *self.held.take()?;
+        let event = *self.deferred.held.take()?;
         self.make_room(env, event)
     }
 
     fn is_too_soon(&self, event: &Event) -> bool {
         let Event::Request(Incoming { side, message, .. }) = event else { return false };
         // An INVITE with Replaces waits until the dialog that it replaces is complete.
-        let is_unfinished = || self.invite.is_some() || self.tx.answers.iter().any(|answer| !answer.machine.is_over());
+        let is_unfinished =
+            || self.setup.invite.is_some() || self.tx.answers.iter().any(|answer| !answer.machine.is_over());
         comes_too_soon(self, *side, message) || (message.to_tag().is_none() && is_unfinished())
     }
 }

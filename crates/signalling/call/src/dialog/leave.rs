@@ -40,16 +40,16 @@ impl Core {
 
     /// Whether the party on `side` is about to be replaced, so that the call outlasts its BYE.
     pub(crate) fn is_leaving(&self, side: MediaSide) -> bool {
-        self.transfer.as_ref().is_some_and(|it| it.by == side)
-            || self.replacement.as_ref().is_some_and(|it| it.side == side)
+        self.change.transfer.as_ref().is_some_and(|it| it.by == side)
+            || self.change.replacement.as_ref().is_some_and(|it| it.side == side)
     }
 
     /// Marks a party that is about to be replaced as gone.
     pub(crate) fn depart(&mut self, env: &Env<'_>, side: MediaSide) {
-        if let Some(transfer) = &mut self.transfer {
+        if let Some(transfer) = &mut self.change.transfer {
             transfer.early = None;
             self.drop_pending(env);
-            if self.reinvite.is_none() {
+            if self.change.reinvite.is_none() {
                 self.media.close_offer();
             }
         }

@@ -51,7 +51,8 @@ fn is_move_of_link(core: &Core, Incoming { side, message, .. }: &Incoming) -> bo
 /// Answers the PRACK of a reliable response of ours (RFC 3262 §5).
 fn answer_prack(core: &mut Core, env: &Env<'_>, request: &Incoming) {
     let (side, mut sdp) = (request.side, request.message.sdp());
-    let is_answer = core.invite.is_some() && core.has_made_offer() && core.media.open_offer() == Some(side.other());
+    let is_answer =
+        core.setup.invite.is_some() && core.has_made_offer() && core.media.open_offer() == Some(side.other());
     if let Some(answer) = sdp.take_if(|_| is_answer) {
         core.media.settle_own_offer();
         // After an unusable answer the offer stays open, and the 2xx repeats it.
@@ -122,7 +123,7 @@ pub(crate) fn respond(
     let code = passed.map_or(200, |passed| relayed_status(passed.method(), passed.code().unwrap_or(0)));
     let phrase = passed.filter(|passed| passed.code() == Some(code)).map_or(&b""[..], Message::reason_phrase);
     let is_new = code < 300 && message.to_tag().is_none();
-    if let Some(pending) = core.replacement.as_mut().filter(|pending| is_new && pending.server == server) {
+    if let Some(pending) = core.change.replacement.as_mut().filter(|pending| is_new && pending.server == server) {
         pending.accepted = Some(Accepted { request: request.clone(), passed: passed.cloned(), sdp, late });
         return;
     }

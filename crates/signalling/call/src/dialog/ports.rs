@@ -27,22 +27,22 @@ impl Core {
             return Some(event);
         }
         self.resources.anchor(&mut self.out, ports);
-        self.delayed = Some(Box::new(event));
+        self.deferred.delayed = Some(Box::new(event));
         None
     }
 
     /// Handles the result of a relay port request. Returns the event that was deferred for these ports, whether or not
     /// they were granted, or `Event::Anchored` if none was deferred.
     pub(crate) fn room_made(&mut self, env: &Env<'_>, ports: Option<Ports>) -> Option<Event> {
-        if let Some(PortCheck { side, checks_both, .. }) = self.port_check.take_if(|check| check.is_requested) {
-            self.port_check =
+        if let Some(PortCheck { side, checks_both, .. }) = self.change.port_check.take_if(|check| check.is_requested) {
+            self.change.port_check =
                 checks_both.then_some(PortCheck { side: side.other(), is_requested: false, checks_both: false });
             let moved = ports.filter(|ports| !self.media.bypasses() && *ports != self.media.ports)?;
             self.media.anchor(moved);
-            self.reinvite = Some(TransferReinvite::news(side, env.now.mono));
+            self.change.reinvite = Some(TransferReinvite::news(side, env.now.mono));
             return Some(Event::Timer);
         }
-        let Some(event) = self.delayed.take() else { return Some(Event::Anchored(ports)) };
+        let Some(event) = self.deferred.delayed.take() else { return Some(Event::Anchored(ports)) };
         if let Some(ports) = ports {
             self.media.anchor(ports);
         }
@@ -51,16 +51,17 @@ impl Core {
 
     /// Makes a pending [`PortCheck`] of a connected call, unless the session is being changed.
     pub(crate) fn check_ports(&mut self, env: &Env<'_>) {
-        let Some(PortCheck { side, is_requested: false, checks_both }) = self.port_check else { return };
-        let is_changing = self.reinvite.is_some() || self.transfer.is_some() || self.media.open_offer().is_some();
+        let Some(PortCheck { side, is_requested: false, checks_both }) = self.change.port_check else { return };
+        let is_changing =
+            self.change.reinvite.is_some() || self.change.transfer.is_some() || self.media.open_offer().is_some();
         if is_changing || self.resources.is_anchoring() {
             return;
         }
-        self.port_check = None;
+        self.change.port_check = None;
         let Some(mut peers) = self.media.hosts() else { return };
         peers[side.index()] = self.routed_peer(env, side, peers[side.index()]);
         self.resources.anchor(&mut self.out, self.media.wanted(0, peers));
-        self.port_check = Some(PortCheck { side, is_requested: true, checks_both });
+        self.change.port_check = Some(PortCheck { side, is_requested: true, checks_both });
     }
 
     /// The address for which to choose the ports of a connected party that now sends its media to `ours`. That address
@@ -76,11 +77,11 @@ impl Core {
 
     /// The IP address of a party's SIP signalling, if the party on that side is unambiguous.
     pub(crate) fn host_of(&self, side: MediaSide) -> Option<IpAddr> {
-        let early = self.transfer.as_ref().and_then(|transfer| transfer.early.as_ref());
+        let early = self.change.transfer.as_ref().and_then(|transfer| transfer.early.as_ref());
         let heard = early.and_then(|sdp| self.paths.iter().find(|path| path.early.as_ref() == Some(sdp)));
         let flow = match (&*self.paths, side) {
             _ if let Some(path) = heard => Some(path.leg(side).flow),
-            ([path, others @ ..], _) if others.is_empty() || self.invite.is_none() => Some(path.leg(side).flow),
+            ([path, others @ ..], _) if others.is_empty() || self.setup.invite.is_none() => Some(path.leg(side).flow),
             (_, MediaSide::A) => self.caller.as_ref().map(|caller| caller.flow),
             (_, MediaSide::B) => None,
         };

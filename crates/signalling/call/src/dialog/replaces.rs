@@ -42,14 +42,14 @@ fn screen(core: &mut Core, env: &Env<'_>, message: &Arc<Message>, flow: &Flow) -
     let replaces = message.contact().and(message.get(Name::Replaces)).and_then(Replaces::parse).ok_or(400_u16)?;
     let rung = ringing(core, &replaces);
     let side = rung.as_ref().map_or_else(|| find(core, &replaces, message, flow), |(side, _)| Ok(*side))?;
-    let waits = core.invite.is_some() && rung.is_none();
+    let waits = core.setup.invite.is_some() && rung.is_none();
     let is_busy =
-        if rung.is_some() { is_waiting(core) } else { core.transfer.is_some() && !core.is_program_dialling() };
+        if rung.is_some() { is_waiting(core) } else { core.change.transfer.is_some() && !core.is_program_dialling() };
     if is_busy {
         return Err(491);
     }
     // Over UDP the request is retransmitted, so it can be accepted once the pending exchange has ended.
-    let glare = glare::glare(core, side, 0, message).or(core.held.as_ref().map(|_| 491));
+    let glare = glare::glare(core, side, 0, message).or(core.deferred.held.as_ref().map(|_| 491));
     if let Some(code) = glare.filter(|_| !waits && rung.is_none()) {
         return if flow.transport.is_reliable() { Err(code) } else { Ok(None) };
     }
@@ -68,8 +68,8 @@ fn screen(core: &mut Core, env: &Env<'_>, message: &Arc<Message>, flow: &Flow) -
         return Err(403);
     }
     // The call that was waiting has been taken over, and asks again from its new node.
-    if let Some(former) = core.replacement.take_if(|_| waits) {
-        core.held = None;
+    if let Some(former) = core.change.replacement.take_if(|_| waits) {
+        core.deferred.held = None;
         core.refuse(env, former.server, 487);
     }
     let rewritten = source.as_ref().and_then(|it| trunk_rules::received_replacement(core, env, it, message, flow));
@@ -92,9 +92,10 @@ pub(crate) fn admit(
 ) -> Option<Incoming> {
     let leg = Leg::of_guest(&message, &core.tag(side), response_flow(flow, &message), source, env.locals)?;
     let server = core.serve(env, side, flow, &message);
-    core.replacement = Some(Box::new(Replacement { server, side, leg, former: None, recording: None, accepted: None }));
+    core.change.replacement =
+        Some(Box::new(Replacement { server, side, leg, former: None, recording: None, accepted: None }));
     // After our 100 the sender no longer retransmits, so the standby must have the request first.
-    core.out.push_back(Effect::Checkpoint(if core.invite.is_some() { Point::C1 } else { Point::C0 }));
+    core.out.push_back(Effect::Checkpoint(if core.setup.invite.is_some() { Point::C1 } else { Point::C0 }));
     Some(Incoming { server, side, path: 0, message })
 }
 
@@ -108,13 +109,13 @@ fn ringing(core: &Core, replaces: &Replaces<'_>) -> Option<(MediaSide, Arc<str>)
 
 /// The INVITE with Replaces that has not been answered yet.
 pub(crate) fn pending_invite(core: &Core) -> Option<Arc<Message>> {
-    let id = core.replacement.as_ref()?.server;
+    let id = core.change.replacement.as_ref()?.server;
     core.tx.servers.iter().find(|server| server.id == id)?.request.clone()
 }
 
 /// Whether another call is waiting to take the caller's place once the callee has answered.
 pub(crate) fn is_waiting(core: &Core) -> bool {
-    core.invite.is_some() && core.replacement.is_some()
+    core.setup.invite.is_some() && core.change.replacement.is_some()
 }
 
 /// Whether the caller has hung up since that call began to wait.
@@ -131,7 +132,7 @@ fn find(core: &Core, replaces: &Replaces<'_>, invite: &Message, flow: &Flow) -> 
             == (replaces.call_id, replaces.to_tag, replaces.from_tag)
     });
     // The caller transfers its other call to our callee, which is still ringing (RFC 5589 §7.6).
-    if let Some(caller) = core.caller.as_ref().filter(|_| core.invite.is_some())
+    if let Some(caller) = core.caller.as_ref().filter(|_| core.setup.invite.is_some())
         && flow.is_between_calls()
         && *caller.call_id == *replaces.call_id
         && (leg.is_some() || caller.early_tags.iter().any(|tag| **tag == *replaces.to_tag))
@@ -151,21 +152,29 @@ fn find(core: &Core, replaces: &Replaces<'_>, invite: &Message, flow: &Flow) -> 
     }
 }
 
+/// Ends the From header of a linked call whose offer needs transcoding.
+pub(crate) const TRANSCODED_PARAMETER: &str = ";transcoded";
+
 /// Applies the settings of the sender of `request`, an INVITE with Replaces that is about to be forwarded. Returns
 /// `false` if the call cannot meet them.
 pub(crate) fn pair(core: &mut Core, env: &Env<'_>, request: &Incoming) -> bool {
     let Incoming { server, side, message: ref request, .. } = *request;
     let Some(flow) = core.tx.server(server).map(|server| server.to) else { return false };
-    let Some(mut pending) = core.replacement.take_if(|pending| pending.server == server) else { return false };
+    let Some(mut pending) = core.change.replacement.take_if(|pending| pending.server == server) else { return false };
     pending.former = Some(core.media.clone());
     let offer = request.sdp().and_then(|body| core.media.read(body).ok());
     let guest = core.guest(side, pending.leg.guest.as_deref().cloned(), link_of(env, offer.as_deref(), &flow));
+    // A linked call widens its own offer after a rejection.
+    let guest = crate::core::pairing::Newcomer { offer: offer.as_deref().filter(|_| guest.source.is_some()), ..guest };
+    let is_transcoded = flow.is_between_calls()
+        && request.get(sip::Name::From).is_some_and(|from| from.ends_with(TRANSCODED_PARAMETER));
+    let is_forbidden = is_transcoded && !core.may_transcode(env, [core.party(side.other()).as_ref(), None]);
     let (_, recording) = core.pair(env, &guest, None);
     let requires_srtp = !guest.is_emergency && guest.source.is_some_and(|source| source.srtp() == Srtp::Required);
     let needs_relay = requires_srtp || recording.as_ref().is_some_and(|it| it.is_required);
     pending.recording = recording.filter(|_| !core.media.bypasses());
-    core.replacement = Some(pending);
-    !(needs_relay && core.media.bypasses())
+    core.change.replacement = Some(pending);
+    !(is_forbidden || needs_relay && core.media.bypasses())
 }
 
 /// Whether a REFER names a dialog that the new call is to replace.

@@ -336,6 +336,16 @@ fn claims_known_name(env: &Env<'_>, invite: &Message, domain: AuthDomain<'_>) ->
     env.view.user(from).is_some() || env.view.trunk_by_username(from).is_some()
 }
 
+/// The password against which to verify `credentials`: that of the device that has sent them, or else the user's own.
+#[must_use]
+pub fn secret_of<'u>(
+    user: &'u schema::User,
+    exchange: &Exchange<'_>,
+    credentials: &Credentials<'_>,
+) -> &'u sip::digest::Ha1 {
+    exchange.find_secret(credentials, user.devices.iter().map(|device| &device.ha1)).unwrap_or(&user.ha1)
+}
+
 fn by_digest(
     env: &Env<'_>,
     exchange: &Exchange<'_>,
@@ -350,7 +360,7 @@ fn by_digest(
         (_, Some(trunk)) => {
             (Some(Source::Trunk(trunk.clone())), trunk.ingress.as_ref().and_then(|ingress| ingress.ha1.as_ref()))
         }
-        (Some(user), None) => (Some(Source::User(user.clone())), Some(&user.ha1)),
+        (Some(user), None) => (Some(Source::User(user.clone())), Some(secret_of(user, exchange, credentials))),
         (None, None) if !knows_roamers(env) => return AuthOutcome::Stranger,
         (None, None) => (None, None),
     };

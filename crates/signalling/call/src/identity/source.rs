@@ -127,6 +127,14 @@ impl Source {
         ingress.ha1.is_none() && !self.is_certified() && ingress.from.iter().any(|block| block.holds(address))
     }
 
+    /// Whether it is one of our customers, so that any call that it places is routed through this switch.
+    pub(crate) fn dials_through_us(&self) -> bool {
+        self.trunk().is_none_or(|trunk| {
+            trunk.ingress.as_ref().is_some_and(|ingress| ingress.plan.is_some())
+                && trunk.egress.as_ref().is_none_or(|egress| egress.buy_deck.is_none())
+        })
+    }
+
     /// The party's SRTP policy.
     pub(crate) fn srtp(&self) -> Srtp {
         match self {

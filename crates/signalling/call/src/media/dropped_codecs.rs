@@ -31,7 +31,7 @@ impl Media {
     }
 
     /// A side's last SDP, with the dropped codecs after its current ones.
-    pub(super) fn capabilities(&self, side: MediaSide) -> Option<Session> {
+    pub(crate) fn capabilities(&self, side: MediaSide) -> Option<Session> {
         let sdp = self.received(side)?;
         let missing = self.legs[side.index()].dropped_codecs & !listed(&sdp);
         if missing == 0 {

@@ -25,7 +25,10 @@ pub(crate) fn answer(offer: Bytes) -> Result<Bytes, Error> {
             has_audio = true;
             let events = stream.payloads().filter(is_event).min_by_key(|events| events.clock != codec.clock);
             let payloads: Vec<_> = [Payload { fmtp: None, ..codec }].into_iter().chain(events).collect();
-            write_audio(&mut body, stream.proto(), &payloads, stream.direction().reversed());
+            write_stream(&mut body, "audio", stream.proto(), &payloads, stream.direction().reversed());
+        } else if stream.is_video() && !stream.is_rejected() && stream.payloads().next().is_some() {
+            // A browser stops its camera for good if the stream is rejected.
+            write_stream(&mut body, "video", stream.proto(), &Vec::from_iter(stream.payloads()), Direction::Inactive);
         } else {
             let _ =
                 write!(body, "m={} 0 {} {}\r\n", stream.kind(), stream.proto(), stream.formats().next().unwrap_or("0"));
@@ -78,14 +81,20 @@ impl Media {
 fn offer_of(codecs: impl Iterator<Item = Codec>) -> Bytes {
     let codecs = codecs.map(payload_of);
     let mut body = SESSION.to_owned();
-    write_audio(&mut body, "RTP/AVP", &codecs.chain([events_at(8000)]).collect::<Vec<_>>(), Direction::SendRecv);
+    write_stream(
+        &mut body,
+        "audio",
+        "RTP/AVP",
+        &codecs.chain([events_at(8000)]).collect::<Vec<_>>(),
+        Direction::SendRecv,
+    );
     body.into()
 }
 
-fn write_audio(body: &mut String, proto: &str, payloads: &[Payload<'_>], direction: Direction) {
+fn write_stream(body: &mut String, kind: &str, proto: &str, payloads: &[Payload<'_>], direction: Direction) {
     // Writes to a string cannot fail.
     let numbers: Vec<String> = payloads.iter().map(|payload| payload.number.to_string()).collect();
-    let _ = write!(body, "m=audio 9 {proto} {}\r\na={}\r\n", numbers.join(" "), direction.attribute());
+    let _ = write!(body, "m={kind} 9 {proto} {}\r\na={}\r\n", numbers.join(" "), direction.attribute());
     for Payload { number, name, clock, channels, fmtp } in payloads {
         let _ = write!(body, "a=rtpmap:{number} {name}/{clock}{}\r\n", if *channels == 2 { "/2" } else { "" });
         if let Some(fmtp) = fmtp {

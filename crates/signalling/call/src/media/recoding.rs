@@ -79,6 +79,11 @@ pub(super) fn narrowed(sdp: &Session, other: &Session) -> Option<Session> {
     recode(sdp, |_, stream| Some(Recoding { payloads: stream.payloads().filter(is_kept).collect(), ptime: None }))
 }
 
+/// Whether both have audio, but no codec in common.
+pub(crate) fn lacks_common_codec(one: &Session, other: &Session) -> bool {
+    one.live_audio().is_some() && other.live_audio().is_some() && narrowed(one, other).is_none()
+}
+
 pub(super) fn is_live_audio(stream: &Stream<'_>) -> bool {
     stream.is_audio() && !stream.is_rejected()
 }
@@ -115,6 +120,29 @@ impl Media {
     /// The audio codec in use with the party on `side`.
     pub(crate) fn codec_of(&self, side: MediaSide) -> Option<Codec> {
         self.history(side).codec(self.received(side)?.live_audio()?.0)
+    }
+
+    /// The number of audio codecs in the last SDP of the party on `side`.
+    pub(crate) fn codec_count(&self, side: MediaSide) -> usize {
+        let count = |sdp: Session| Some(sdp.live_audio()?.1.payloads().filter(|it| !it.is_auxiliary()).count());
+        self.received(side).and_then(count).unwrap_or(0)
+    }
+
+    /// Whether the party's last SDP is an answer that may have left codecs out. A browser's lists all that it shares.
+    pub(crate) fn may_have_more_codecs(&self, side: MediaSide) -> bool {
+        self.offerer != side && !self.bypasses() && self.received(side).is_some_and(|sdp| !super::is_shaken(&sdp))
+    }
+
+    /// Answers a new `offer` of the party on `side` with the codec in use, without involving the other party.
+    pub(crate) fn answer_unchanged(
+        &mut self,
+        out: &mut VecDeque<Effect>,
+        side: MediaSide,
+        offer: &bytes::Bytes,
+    ) -> Option<bytes::Bytes> {
+        let (offer, others) = (Session::from_bytes(offer.clone()).ok()?, self.received(side.other())?);
+        let answer = narrowed(&others, &self.received(side)?).unwrap_or(others);
+        self.exchange(out, side, &offer, answer.body()).ok()
     }
 
     /// Whether transcoding is off, but would be possible for the party on `side`.

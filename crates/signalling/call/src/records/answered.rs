@@ -95,6 +95,22 @@ impl Connected {
             || core.caller.as_ref().is_some_and(|it| it.flow == LOCAL_FLOW && *it.source.account() == *account)
     }
 
+    /// Stops the recordings of the accounts that a transfer has taken out of the conversation.
+    pub(crate) fn stop_departed_recordings(&self, core: &mut Core, env: &Env<'_>) {
+        let sides = crate::effect::SIDES;
+        let links = || sides.into_iter().filter(|side| core.is_linked(*side)).filter_map(|side| core.leg(side));
+        let is_transferred = self.callees().any(|row| row.payer.is_some()) || links().next().is_some();
+        if !is_transferred || self.left.is_some() || !links().all(Party::is_described) {
+            return;
+        }
+        let parties = sides.map(|side| Party::on(core, env, side));
+        for account in core.media.recording_state().into_iter().flat_map(|state| state.accounts) {
+            if !self.has_party_of(core, &account) && !parties.iter().any(|party| party.is_outside_line_of(&account)) {
+                core.media.note_departure(&mut core.out, &account);
+            }
+        }
+    }
+
     /// Starts the CDR row, the charges and the duration limit of an answered attempt. Unless this is the first answer,
     /// `former` is the call so far.
     pub(crate) fn open(core: &mut Core, env: &Env<'_>, attempt: &Try, former: Option<&Self>) -> Self {

@@ -342,7 +342,7 @@ pub(crate) fn row(
         mos: audio.mos,
         jitter_ms: audio.jitter_ms,
         loss_percent: audio.loss_percent,
-        takeovers: core.takeovers,
+        takeovers: core.takeover.count,
         ingress_call_id: payer.call_id,
         egress_call_id: callee.call_id.clone(),
         deal: callee.deal.clone(),

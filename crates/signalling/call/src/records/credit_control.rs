@@ -138,7 +138,7 @@ pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &
     let is_limited = sale.accounts().filter_map(|name| env.view.account(name)).any(|payer| Terms::may_hold(payer));
     let mut deal = is_limited.then(|| env.view.binding_deal(&sale)).flatten();
     // The charges that continue from a menu are covered by the menu's reservation until this attempt is answered.
-    if let Some((deal, onward)) = deal.as_mut().zip(core.transfer.as_ref().and_then(|it| core.program(it.by))) {
+    if let Some((deal, onward)) = deal.as_mut().zip(core.change.transfer.as_ref().and_then(|it| core.program(it.by))) {
         let charged = &onward.answered.payer;
         if plan.bill_to.as_ref().is_some_and(|new| is_charged(charged, new.role, &new.account, &new.number)) {
             deal.sold = None;

@@ -148,7 +148,7 @@ fn connect(
     (attempt.call_id, attempt.tag) = (leg.dialog.call_id().into(), leg.dialog.local_tag().into());
     let caller = core.caller.as_mut()?;
     // After early media, the caller ignores the SDP of a 2xx in that dialog. So its ACK must not count as a move.
-    core.has_same_address |= *std::mem::replace(&mut caller.tag, (*caller_tag).into()) != *caller_tag;
+    core.takeover.has_same_address |= *std::mem::replace(&mut caller.tag, (*caller_tag).into()) != *caller_tag;
     // Unlike the first 2xx, that of a re-INVITE leaves the route set as it is (RFC 3261 §12.2.1.2).
     leg.dialog.confirm_as_uas();
     fork::add_path(core, env, &attempt, leg)?;

@@ -15,12 +15,12 @@ use trunk::Failure;
 impl Core {
     /// Takes the next attempt from the route.
     pub(crate) fn begin_attempt(&mut self, env: &Env<'_>) -> Option<Try> {
-        let (plan, has_others) = self.has_attempt_left(env).then(|| self.route.as_mut()?.next())??;
+        let (plan, has_others) = self.has_attempt_left(env).then(|| self.setup.route.as_mut()?.next())??;
         let flags = AttemptFlags { has_others, ..self.flags(env, &plan) };
-        let (is_emergency_transfer, route) = (self.is_emergency_transfer(&plan), self.route.as_mut()?);
+        let (is_emergency_transfer, route) = (self.is_emergency_transfer(&plan), self.setup.route.as_mut()?);
         route.made += 1;
         let (since, requester) = (route.since, route.requester.clone());
-        self.unfit = None;
+        self.setup.unfit = None;
         self.attempts += 1;
         let number = self.attempts;
         if let Some(findings) = self.caller.as_mut().and_then(|caller| caller.findings.as_mut()) {
@@ -39,7 +39,7 @@ impl Core {
 
     /// Whether [`Self::begin_attempt`] would begin one.
     pub(crate) fn has_attempt_left(&self, env: &Env<'_>) -> bool {
-        let Some(route) = &self.route else { return false };
+        let Some(route) = &self.setup.route else { return false };
         let is_allowed = |next| route.made < env.settings.max_attempts || self.flags(env, next).is_emergency;
         route.attempts.front().is_some_and(is_allowed)
     }
@@ -50,14 +50,14 @@ impl Core {
         // The emergency service may pass its caller on to an ordinary number.
         let is_by_service = payer.is_none_or(|payer| emergency::takes_emergency_calls(env.view, &payer.source));
         AttemptFlags {
-            has_others: self.route.as_ref().is_some_and(|route| !route.attempts.is_empty()),
+            has_others: self.setup.route.as_ref().is_some_and(|route| !route.attempts.is_empty()),
             is_emergency: self.is_emergency_transfer(attempt) || caller.is_some_and(|it| it.emergency && is_by_service),
             is_callback: payer.or(caller).is_some_and(|caller| caller.is_callback_to(attempt)),
         }
     }
 
     fn requester(&self) -> Option<&Caller> {
-        Some(&self.route.as_ref()?.requester.as_ref()?.caller)
+        Some(&self.setup.route.as_ref()?.requester.as_ref()?.caller)
     }
 
     fn is_emergency_transfer(&self, attempt: &Attempt) -> bool {
@@ -74,7 +74,7 @@ impl Core {
         if self.attempts == attempt.number {
             self.attempts -= 1;
         }
-        if let Some(route) = &mut self.route {
+        if let Some(route) = &mut self.setup.route {
             route.made -= 1;
             route.put_off(attempt.plan.clone());
         }
@@ -83,7 +83,7 @@ impl Core {
     /// Stores a rejection that concerns the callee or the number before failing over, because it may be more
     /// informative to the caller than the next attempt's failure.
     pub(crate) fn keep_refusal(&mut self, failure: Failure, message: Option<&Message>) {
-        if let (Some(route), Some(message), true) = (&mut self.route, message, failure.is_callee_specific()) {
+        if let (Some(route), Some(message), true) = (&mut self.setup.route, message, failure.is_callee_specific()) {
             route.refusal = Some((failure, Box::new(message.clone())));
         }
     }
@@ -91,7 +91,7 @@ impl Core {
     /// Takes the stored earlier rejection, to send to the caller in place of the `last` failure. `None` if there is
     /// none, or if `last` itself concerns the callee or the number (RFC 3261 §16.7 step 6).
     pub(crate) fn take_refusal(&mut self, last: Failure) -> Option<(Failure, Box<Message>)> {
-        self.route.as_mut()?.refusal.take().filter(|_| !last.is_callee_specific())
+        self.setup.route.as_mut()?.refusal.take().filter(|_| !last.is_callee_specific())
     }
 
     /// Returns whether the call fails over to another attempt after this failure, and drops the planned attempts that
@@ -101,7 +101,7 @@ impl Core {
             emergency::plan_retry(self, attempt, failure);
             return self.has_attempt_left(env);
         }
-        let Some(route) = &mut self.route else { return false };
+        let Some(route) = &mut self.setup.route else { return false };
         let (repeats, why) = (attempt.reroutes(failure), failure.missed(attempt.rang));
         // A DID may specify a destination for this kind of failure. Otherwise the next attempt calls the same number
         // through another carrier.

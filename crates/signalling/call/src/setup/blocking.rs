@@ -17,7 +17,7 @@ pub(crate) fn is_blocked(response: &Message) -> bool {
 /// The Reason header for our own rejection with `code`, if that blocks the call and a screen has `redress`.
 pub(crate) fn reason(core: &Core, env: &Env<'_>, code: u16) -> Option<String> {
     // Once a call is routed, a 603 is a callee's.
-    let redress = env.view.redress().filter(|_| code == 603 && core.route.is_none())?;
+    let redress = env.view.redress().filter(|_| code == 603 && core.setup.route.is_none())?;
     let caller = core.caller.as_deref()?;
     let is_terminating = E164::dialled(&caller.called).is_some_and(|number| env.view.number(number).is_some());
     let is_transit = caller.source.trunk().is_some_and(|trunk| trunk.is_trusted());

@@ -40,7 +40,7 @@ impl CallerProbe {
     /// Starts probing the caller after an INVITE was sent to the callee. `None` if the call was not taken over, because
     /// this node would then have received any CANCEL.
     pub(crate) fn begin(core: &Core, env: &Env<'_>) -> Option<Box<Self>> {
-        (core.takeovers > 0).then(|| Box::new(Self { at: Some(env.now.mono + FIRST), asked: 0 }))
+        (core.takeover.count > 0).then(|| Box::new(Self { at: Some(env.now.mono + FIRST), asked: 0 }))
     }
 
     pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
@@ -105,7 +105,7 @@ impl AckCheck {
     /// Starts waiting for the caller's ACK after the 2xx was sent. `None` if the call was not taken over.
     pub(crate) fn begin(core: &Core, env: &Env<'_>, is_late_offer: bool) -> Option<Self> {
         let at = Some(env.now.mono + if is_late_offer { UNACKNOWLEDGED } else { ACK_GRACE });
-        (core.takeovers > 0).then_some(Self { at, question: None, is_late_offer })
+        (core.takeover.count > 0).then_some(Self { at, question: None, is_late_offer })
     }
 
     pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
@@ -137,7 +137,7 @@ pub(crate) fn ask_in(core: &mut Core, env: &Env<'_>, side: MediaSide, path: usiz
 /// Rebuilds the leg for one of the caller's earlier dialogs, such as those created before a takeover, so that it can be
 /// probed. `at` is its index among them; the current dialogs are not counted.
 fn former_dialog(core: &Core, env: &Env<'_>, at: usize) -> Option<Leg> {
-    let (caller, invite) = (core.caller.as_ref()?, core.invite.as_ref()?);
+    let (caller, invite) = (core.caller.as_ref()?, core.setup.invite.as_ref()?);
     let is_ours = |tag: &str| core.paths.iter().any(|path| path.leg(MediaSide::A).dialog.local_tag() == tag);
     let tag = caller.early_tags.iter().filter(|tag| !is_ours(tag)).nth(at)?;
     let dialog = fork::with_caller(core, invite, tag)?;

@@ -62,13 +62,13 @@ pub(crate) enum Progress {
 impl Dialling {
     /// Begins the next attempt of the call's route, or its next ring-all group; `None` if nothing is left.
     pub(crate) fn begin(core: &mut Core, env: &Env<'_>) -> Option<Self> {
-        let mut dialling = Self { group: core.route.as_mut()?.take_group(), ..Self::default() };
+        let mut dialling = Self { group: core.setup.route.as_mut()?.take_group(), ..Self::default() };
         if dialling.group.is_empty() {
             let stage = Stage::begin(core.begin_attempt(env)?, core, env);
             dialling.destinations.push(Destination { route: None, stage });
         }
         for member in dialling.group.chunk_by(|one, next| one.member == next.member) {
-            let mut route = Some(Box::new(core.route.as_ref()?.of_member(member)));
+            let mut route = Some(Box::new(core.setup.route.as_ref()?.of_member(member)));
             if let Some(stage) = on_route(core, &mut route, |core| begin_member(core, env)) {
                 dialling.destinations.push(Destination { route, stage });
             }
@@ -120,7 +120,7 @@ impl Dialling {
     /// Handles a timer, or an event for which [`Self::awaits`] is true.
     pub(crate) fn on_event(&mut self, core: &mut Core, env: &Env<'_>, event: Event) -> Progress {
         if let Event::Anchored(Some(ports)) = &event {
-            match &mut core.transfer {
+            match &mut core.change.transfer {
                 Some(transfer) if transfer.ports.is_none() && *ports == core.media.ports => {}
                 Some(transfer) => transfer.ports = Some(ports.clone()),
                 None => core.media.anchor(ports.clone()),
@@ -160,7 +160,8 @@ impl Dialling {
     ) -> Progress {
         let (stage, progress) = match turn {
             Turn::Rings(stage, code) => {
-                let is_group_ringing = core.invite.is_some() && route.is_some() && stage.attempt().ringing.is_some();
+                let is_group_ringing =
+                    core.setup.invite.is_some() && route.is_some() && stage.attempt().ringing.is_some();
                 if is_group_ringing && !std::mem::replace(&mut self.is_announced, true) {
                     early_media::alert(core, env);
                     early_media::ring(core, env);
@@ -190,7 +191,7 @@ impl Dialling {
             self.give_up(core, env, Some(ELSEWHERE));
             self.close(core, env, &Ending::new(487, 26, EndedBy::Switch, "answered elsewhere"));
             // They are needed if the answer turns out to be unusable.
-            if let Some(rest) = &mut core.route {
+            if let Some(rest) = &mut core.setup.route {
                 own.attempts.into_iter().rev().for_each(|attempt| rest.attempts.push_front(attempt));
             }
         }
@@ -215,7 +216,7 @@ impl Dialling {
             stage::prepare(core, env, attempt)
         } else {
             // Another carrier may support SRTP.
-            core.unfit = Some(Unfit::Called);
+            core.setup.unfit = Some(Unfit::Called);
             stage::abort(core, *attempt, Failure::Unfit, Unfit::Called.reason(), Failover::ByCause)
         };
         self.follow(core, env, (0, None), turn)
@@ -298,9 +299,9 @@ fn on_route<T>(core: &mut Core, own: &mut Option<Box<Route>>, step: impl FnOnce(
     if own.is_none() {
         return step(core);
     }
-    std::mem::swap(&mut core.route, own);
+    std::mem::swap(&mut core.setup.route, own);
     let result = step(core);
-    std::mem::swap(&mut core.route, own);
+    std::mem::swap(&mut core.setup.route, own);
     result
 }
 

@@ -74,7 +74,11 @@ impl CallerSite {
         present_callback(caller);
         if let Some(number) = self.number.filter(|_| self.expects_callback && plan.callback_minutes > 0) {
             let period = Duration::from_secs(60 * u64::from(plan.callback_minutes));
-            let caller = EmergencyCaller { number, party: self.party.to_string() };
+            let side = crate::effect::SIDES
+                .into_iter()
+                .find(|side| core.party(*side).is_some_and(|it| it.destination() == self.party));
+            let device = Some(side.and_then(|side| core.leg(side)).map_or(caller.flow, |leg| leg.flow).remote);
+            let caller = EmergencyCaller { number, party: self.party.to_string(), device };
             core.out.push_back(Effect::ExpectCallback { caller, period });
         }
     }
@@ -90,7 +94,7 @@ fn main_number(view: &View, source: &Source) -> Option<E164> {
 
 /// Finds the location and the callback number of a call that was planned as an emergency call.
 pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, plan: &Plan) {
-    let Some(invite) = core.invite.clone() else { return };
+    let Some(invite) = core.setup.invite.clone() else { return };
     let Some(mut caller) = core.caller.take() else { return };
     let presented = numbers::presented(env, &caller.source, &invite).and_then(|number| number.parse().ok());
     let site = CallerSite::of(env.view, &caller.source, presented, caller.number());
@@ -191,7 +195,7 @@ pub(crate) fn omitted_headers(caller: &Caller, attempt: &Try) -> &'static [&'sta
 /// Plans the repetition of a failed emergency attempt. Reaching the emergency service matters more than the address, so
 /// each trunk is tried without the location before the call fails.
 pub(crate) fn plan_retry(core: &mut Core, attempt: &Try, failure: Failure) {
-    let (Some(route), Some(caller), false) = (&mut core.route, &mut core.caller, attempt.hops.is_empty()) else {
+    let (Some(route), Some(caller), false) = (&mut core.setup.route, &mut core.caller, attempt.hops.is_empty()) else {
         return;
     };
     // The attempt timed out early in favour of other routes. If they fail too, retry it with the full timeout.
@@ -208,6 +212,16 @@ pub(crate) fn plan_retry(core: &mut Core, attempt: &Try, failure: Failure) {
         route.attempts.push_front(attempt.plan.clone());
     } else {
         route.put_off(attempt.plan.clone());
+    }
+}
+
+/// Lets a callback ring the device that placed the emergency call before its user's other devices.
+pub(crate) fn prefer_calling_device(env: &Env<'_>, attempt: &mut Try) {
+    let called = attempt.flags.is_callback.then(|| attempt.plan.called.parse().ok()).flatten();
+    if let Some(device) =
+        called.and_then(|did| env.settings.callbacks.device(env.now.mono, did, &attempt.callee().destination()))
+    {
+        attempt.hops.prefer(device);
     }
 }
 

@@ -42,7 +42,7 @@ pub(crate) fn refuse_as(core: &mut Core, env: &Env<'_>, code: u16, phrase: &[u8]
 /// Adds a Warning header if the call is rejected for incompatible media or unparsable SDP.
 fn warn(core: &Core, env: &Env<'_>, reply: &mut Builder, code: u16) {
     let explains = |unfit: &Unfit| code == 488 || matches!(unfit, Unfit::BadSdp(error) if error.status() == code);
-    if let (Some(caller), Some(unfit)) = (&core.caller, core.unfit.filter(explains)) {
+    if let (Some(caller), Some(unfit)) = (&core.caller, core.setup.unfit.filter(explains)) {
         unfit.warn(env, reply, &caller.flow);
     }
 }
@@ -69,7 +69,7 @@ pub(crate) fn pass_failure(core: &mut Core, env: &Env<'_>, message: &Message, co
 /// Sends the 200 to the caller and waits for its ACK. With a late offer, `late` is the INVITE on leg B whose own ACK
 /// must wait for the caller's.
 pub(crate) fn answer(core: &mut Core, env: &Env<'_>, message: Option<&Message>, sdp: Option<Bytes>, late: Option<u32>) {
-    let Some(invite) = core.invite.clone() else { return };
+    let Some(invite) = core.setup.invite.clone() else { return };
     let Some(tag) = core.paths.first().map(|path| Box::<str>::from(path.leg(MediaSide::A).dialog.local_tag())) else {
         return;
     };

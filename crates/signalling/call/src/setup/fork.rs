@@ -83,8 +83,11 @@ pub(crate) fn path_of(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &M
 /// Pairs a leg of an attempt with one to the other party, and returns the pair's index.
 pub(crate) fn add_path(core: &mut Core, env: &Env<'_>, attempt: &Try, called: Leg) -> Option<usize> {
     let (side, called) = (attempt.side(), Leg { attempt: attempt.number, ..called });
-    let other =
-        if core.invite.is_some() { callers_leg(core, env)? } else { core.paths.first()?.leg(side.other()).clone() };
+    let other = if core.setup.invite.is_some() {
+        callers_leg(core, env)?
+    } else {
+        core.paths.first()?.leg(side.other()).clone()
+    };
     let legs = if side == MediaSide::B { [other, called] } else { [called, other] };
     let path =
         Path { legs, early: None, attempt: attempt.number, invite: attempt.client, is_announced: false, rseq: 0 };
@@ -107,7 +110,7 @@ pub(crate) fn confirm(core: &mut Core, env: &Env<'_>, attempt: &Try, answer: &Me
 }
 
 fn callers_leg(core: &mut Core, env: &Env<'_>) -> Option<Leg> {
-    let (invite, caller) = (core.invite.clone()?, core.caller.as_ref()?);
+    let (invite, caller) = (core.setup.invite.clone()?, core.caller.as_ref()?);
     let (flow, roams, first_tag) = (caller.flow, caller.roams, caller.tag.clone());
     let is_taken = core.paths.iter().any(|path| path.leg(MediaSide::A).dialog.local_tag() == &*first_tag);
     let tag = if is_taken { core.tag(MediaSide::A) } else { first_tag };
@@ -162,7 +165,7 @@ pub(super) fn sdp_of(path: &Path, attempt: &Try, response: &Message) -> Option<B
 pub(crate) fn with_caller(core: &Core, invite: &Message, tag: &str) -> Option<Dialog> {
     let mut dialog = Dialog::uas(invite, tag)?;
     // Previous owners may have used the same tag, and their CSeq numbers were not checkpointed.
-    if core.takeovers > 0 {
+    if core.takeover.count > 0 {
         dialog.take_over(core.spare_of_all());
     }
     Some(dialog)
@@ -178,7 +181,9 @@ pub(crate) fn is_covered(core: &Core, path: usize) -> bool {
 /// Prepares the answer of the fork at index `path` to be sent in the caller's existing early dialog instead of a new
 /// one, if that dialog has carried only ringing.
 pub(crate) fn reveal(core: &mut Core, path: usize) {
-    let Some((tag, invite)) = reused_tag(core, &core.paths[path]).cloned().zip(core.invite.clone()) else { return };
+    let Some((tag, invite)) = reused_tag(core, &core.paths[path]).cloned().zip(core.setup.invite.clone()) else {
+        return;
+    };
     if let Some(dialog) = with_caller(core, &invite, &tag) {
         core.paths[path].leg_mut(MediaSide::A).dialog = dialog;
     }
@@ -186,7 +191,7 @@ pub(crate) fn reveal(core: &mut Core, path: usize) {
 
 /// The tag of the caller's first early dialog, if the answer of `path` would use that instead of its own.
 pub(crate) fn reused_tag<'c>(core: &'c Core, path: &Path) -> Option<&'c std::sync::Arc<str>> {
-    let (invite, tag) = (core.invite.as_ref()?, &core.caller.as_ref()?.tag);
+    let (invite, tag) = (core.setup.invite.as_ref()?, &core.caller.as_ref()?.tag);
     let is_known = path.is_announced || path.leg(MediaSide::A).dialog.local_tag() == &**tag;
     (!is_known && !core.paths.iter().any(|other| other.is_bound(invite))).then_some(tag)
 }
@@ -223,7 +228,7 @@ impl Core {
 
     /// Drops a failed attempt's early dialogs. The next attempt appears to the caller as a new fork.
     pub(crate) fn forget_paths(&mut self, env: &Env<'_>) {
-        if self.invite.is_none() {
+        if self.setup.invite.is_none() {
             return self.paths.truncate(1);
         }
         self.refuse_open(env);
@@ -241,7 +246,7 @@ impl Core {
 
     /// Removes the early dialogs created by `invite`, the client transaction of one of several parallel INVITEs.
     pub(crate) fn forget_fork(&mut self, env: &Env<'_>, invite: u32) {
-        let caller = self.invite.clone();
+        let caller = self.setup.invite.clone();
         let is_gone = |path: &Path| path.invite == invite;
         let mut gone = self.paths.iter().filter(|path| is_gone(path));
         let is_bound = caller.is_some_and(|caller| gone.any(|path| path.is_bound(&caller)));

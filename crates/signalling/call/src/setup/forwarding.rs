@@ -20,7 +20,7 @@ pub(super) fn write(builder: &mut Builder, core: &Core, env: &Env<'_>, caller: &
     };
     let reads = |header: ForwardingHeader| trunk.forwarding_headers.contains(&header);
     let mut all = Vec::<Diversion>::new();
-    if let Some(invite) = core.invite.as_deref() {
+    if let Some(invite) = core.setup.invite.as_deref() {
         let hiding = TopologyHiding::of_setup(env, caller, invite, host, &attempt.callee());
         all.extend(history::diversions(invite).into_iter().filter_map(|it| hiding.diversion(it)));
         if all.is_empty() && own.is_empty() && reads(ForwardingHeader::HistoryInfo) {
@@ -43,7 +43,7 @@ pub(super) fn write(builder: &mut Builder, core: &Core, env: &Env<'_>, caller: &
 /// The forwardings by our own DIDs, most recent first.
 fn own(core: &Core, env: &Env<'_>, caller: &Caller, attempt: &Try, host: &str) -> Vec<Diversion> {
     // The tables do not show the cause of the latest fallback if several causes lead to one destination.
-    let mut missed = core.route.as_ref().and_then(|route| route.missed);
+    let mut missed = core.setup.route.as_ref().and_then(|route| route.missed);
     let mut own = Vec::new();
     for forwarder in env.view.forwarders(&caller.called, &attempt.plan) {
         let reason = match missed.take_if(|_| forwarder.on_failure).or(forwarder.missed) {

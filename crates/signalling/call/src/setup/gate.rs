@@ -158,11 +158,3 @@ pub(crate) fn is_metered(env: &Env<'_>, party: &Source) -> bool {
         has_fraud_limits || account.is_restricted() || env.view.sell_deck_of(party.origin()).is_some()
     })
 }
-
-/// Whether a party is one of our customers, so that any call that it places is routed through this switch.
-pub(crate) fn dials_through_us(party: &Source) -> bool {
-    party.trunk().is_none_or(|trunk| {
-        trunk.ingress.as_ref().is_some_and(|ingress| ingress.plan.is_some())
-            && trunk.egress.as_ref().is_none_or(|egress| egress.buy_deck.is_none())
-    })
-}

@@ -15,7 +15,7 @@ use sip::sdp::{Session, resumed};
 
 /// The index of the early dialog in which the caller has been sent an offer, unless that dialog has ended.
 pub(super) fn dialog(core: &Core) -> Option<usize> {
-    let tag = core.reliability.as_ref()?.offered_in.as_deref()?;
+    let tag = core.setup.reliability.as_ref()?.offered_in.as_deref()?;
     core.paths.iter().position(|path| path.leg(MediaSide::A).dialog.local_tag() == tag)
 }
 
@@ -29,7 +29,7 @@ pub(super) fn offer_early(core: &mut Core, attempt: &Try, path: usize, response:
     // An announcement may be one-way, but this offer also serves the conversation.
     let session = resumed(Session::from_bytes(response.sdp()?).ok()?);
     let offer = core.media.offer(MediaSide::B, session.body()).ok()?;
-    core.reliability.get_or_insert_default().offered_in =
+    core.setup.reliability.get_or_insert_default().offered_in =
         Some(core.paths[path].leg(MediaSide::A).dialog.local_tag().into());
     Some(offer)
 }
@@ -37,7 +37,7 @@ pub(super) fn offer_early(core: &mut Core, attempt: &Try, path: usize, response:
 /// Prepares the media for the callee's `answer`, whose dialog is the only one left. Returns whether the caller has
 /// answered an offer in that dialog, so that our 2xx must not make another.
 pub(crate) fn conclude(core: &mut Core, env: &Env<'_>, answer: &Answer) -> bool {
-    let has_offered = core.reliability.as_ref().is_some_and(|own| own.offered_in.is_some());
+    let has_offered = core.setup.reliability.as_ref().is_some_and(|own| own.offered_in.is_some());
     if !has_offered || answer.message.is_none() || !core.has_made_offer() {
         return false;
     }
@@ -50,6 +50,6 @@ pub(crate) fn conclude(core: &mut Core, env: &Env<'_>, answer: &Answer) -> bool 
         return false;
     }
     core.follow_final_sdp(answer.sdp.as_ref());
-    core.reinvite = Some(TransferReinvite::news(MediaSide::B, env.now.mono));
+    core.change.reinvite = Some(TransferReinvite::news(MediaSide::B, env.now.mono));
     true
 }

@@ -64,7 +64,7 @@ pub(crate) fn next_for(core: &Core, env: &Env<'_>, payer: Option<&Caller>, attem
         return None;
     }
     let (called, none) = (attempt.called.parse::<E164>().ok()?, Findings::default());
-    let known = core.route.as_ref()?.findings_of(attempt).unwrap_or(&none);
+    let known = core.setup.route.as_ref()?.findings_of(attempt).unwrap_or(&none);
     let trunk = env.view.forwarding_trunk(attempt).or(caller.source.origin().trunk());
     let payer = attempt.payer(&caller.source.account());
     // A number to which a carrier has redirected the attempt keeps that carrier.
@@ -81,7 +81,8 @@ pub(crate) fn next_for(core: &Core, env: &Env<'_>, payer: Option<&Caller>, attem
 
 /// Whether the call has a caller ID that neither a lookup nor the caller has signed.
 fn lacks_signature(core: &Core, env: &Env<'_>, caller: &Caller, known: &Findings) -> bool {
-    let invite = core.invite.as_deref().filter(|_| caller.stir.as_ref().is_some_and(|stir| !stir.origid.is_empty()));
+    let invite =
+        core.setup.invite.as_deref().filter(|_| caller.stir.as_ref().is_some_and(|stir| !stir.origid.is_empty()));
     let signed = invite.and_then(|invite| originator(env, &caller.source, invite));
     let is_signed = signed.is_some() && (signed == caller.identity.asserted || signed == caller.identity.from);
     caller.number().is_some() && known.signatures.is_empty() && !is_signed
@@ -89,7 +90,7 @@ fn lacks_signature(core: &Core, env: &Env<'_>, caller: &Caller, known: &Findings
 
 /// The Identity values from the lookups for an attempt's number, or else from those for the dialled number.
 pub(crate) fn signatures<'a>(core: &'a Core, caller: &'a Caller, attempt: &Attempt) -> &'a [String] {
-    let own = core.route.as_ref().and_then(|route| route.findings_of(attempt));
+    let own = core.setup.route.as_ref().and_then(|route| route.findings_of(attempt));
     own.or(caller.findings.as_deref()).map(|findings| findings.signatures.as_slice()).unwrap_or_default()
 }
 
@@ -128,10 +129,11 @@ pub(crate) fn conclude_for(
     attempt: &mut Try,
     (request, reply): (&Request, Option<Reply>),
 ) -> Result<(), Rejected> {
-    let mut known = core.route.as_ref().and_then(|route| route.findings_of(&attempt.plan)).cloned().unwrap_or_default();
+    let mut known =
+        core.setup.route.as_ref().and_then(|route| route.findings_of(&attempt.plan)).cloned().unwrap_or_default();
     let (was_dipped, verdict) = (known.is_dipped, record(core, env, &mut known, request, reply));
     let ported = known.lrn().filter(|_| !was_dipped).map(|lrn| Ported { number: request.called, lrn });
-    let (Some(route), Some(caller)) = (&mut core.route, attempt.payer().or(core.caller.as_deref())) else {
+    let (Some(route), Some(caller)) = (&mut core.setup.route, attempt.payer().or(core.caller.as_deref())) else {
         return Ok(());
     };
     let query = gate::query(env, caller.source.origin(), &attempt.plan.called, core.rng.next());

@@ -35,7 +35,7 @@ pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Opti
     // An unparsable offer is rejected when it would be forwarded. A late offer will have at least one stream.
     let offer = standing(core, attempt).ok().flatten();
     let (media, stays) = (attempt.media.as_deref().unwrap_or(&core.media), attempt.side().other());
-    let kept = media.hosts().filter(|_| core.invite.is_none()).map(|hosts| hosts[stays.index()]);
+    let kept = media.hosts().filter(|_| core.setup.invite.is_none()).map(|hosts| hosts[stays.index()]);
     let heard = core.host_of(stays).unwrap_or(hop.remote.ip());
     // The address in a placed call's offer is a placeholder.
     let declared = offer.as_deref().filter(|_| !core.is_placed() || heard.is_unspecified());
@@ -102,11 +102,12 @@ fn allows_bypass(party: &Source) -> bool {
 
 /// Whether an attempt's INVITE has an offer of ours in place of the caller's.
 pub(super) fn makes_offer(core: &Core, attempt: &Try) -> bool {
-    core.invite.is_some() && core.caller.as_ref().is_some_and(|it| peer::makes_offer(it, attempt.plan.target.trunk()))
+    core.setup.invite.is_some()
+        && core.caller.as_ref().is_some_and(|it| peer::makes_offer(it, attempt.plan.target.trunk()))
 }
 
 fn ports(core: &Core) -> Ports {
-    core.transfer.as_ref().and_then(|transfer| transfer.ports.as_ref()).unwrap_or(&core.media.ports).clone()
+    core.change.transfer.as_ref().and_then(|transfer| transfer.ports.as_ref()).unwrap_or(&core.media.ports).clone()
 }
 
 /// The offer of the party that an attempt will meet.
@@ -141,7 +142,7 @@ pub(crate) fn write(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result
     if (has_left && !is_plain) || suppresses_early_media(core, attempt) {
         core.media.block_early_media();
     }
-    written.inspect_err(|(unfit, _)| core.unfit = Some(*unfit)).map_err(|(_, failure)| failure)
+    written.inspect_err(|(unfit, _)| core.setup.unfit = Some(*unfit)).map_err(|(_, failure)| failure)
 }
 
 /// Whether an attempt's early media is kept from the other party.

@@ -325,7 +325,7 @@ impl OutgoingInvite {
             }
             // Another carrier may support SRTP.
             415 | 488 | 606 if branch.attempt.srtp == Srtp::Required => {
-                core.unfit = Some(Unfit::Called);
+                core.setup.unfit = Some(Unfit::Called);
                 let message = Some(Box::new(message.clone()));
                 self.on_refusal(core, env, Refusal { failure: Failure::Unfit, message })
             }

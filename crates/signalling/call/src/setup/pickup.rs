@@ -15,12 +15,17 @@ use sip::sdp::Session;
 /// Answers `attempt` with the sender of an authorised `request`. `None`, with the call unchanged, if the parties cannot
 /// exchange media.
 pub(super) fn answer(core: &mut Core, env: &Env<'_>, attempt: &Try, request: &Incoming) -> Option<Answer> {
-    let (leg, flow) = (core.replacement.take()?.leg, core.tx.server(request.server)?.to);
+    let (leg, flow) = (core.change.replacement.take()?.leg, core.tx.server(request.server)?.to);
     let mut sdp = request.message.sdp().filter(|_| core.resources.is_anchored())?;
     let own = Session::from_bytes(sdp.clone()).ok()?;
     let mut attempt = Try { client: request.server, media: Some(Box::new(core.media.clone())), ..attempt.clone() };
     let party = core.guest(request.side, leg.guest.as_deref().cloned(), link_of(env, Some(&own), &flow));
-    offer::pair(core, env, &mut attempt, Newcomer { needs_own_keys: reliability::has_offer(core), ..party })?;
+    offer::pair(
+        core,
+        env,
+        &mut attempt,
+        Newcomer { offer: Some(&own), needs_own_keys: reliability::has_offer(core), ..party },
+    )?;
     match offer::standing(core, &attempt).ok()? {
         Some(standing) => sdp = attempt.media.as_mut()?.cross(request.side, &own, standing).ok()?,
         // The caller gets the offer in our 200, and answers it in its ACK.

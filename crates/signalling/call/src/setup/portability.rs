@@ -23,7 +23,7 @@ use trunk::translate;
 
 /// Stores the portability parameters or the porting prefix of a trusted caller's INVITE.
 pub(crate) fn read_invite(core: &mut Core, env: &Env<'_>) {
-    let (Some(caller), Some(invite)) = (core.caller.as_deref_mut(), &core.invite) else { return };
+    let (Some(caller), Some(invite)) = (core.caller.as_deref_mut(), &core.setup.invite) else { return };
     let uri = Some(invite.uri()).filter(|uri| uri.contains(';')).and_then(Uri::parse);
     let is_plain = caller.called_in.trim_start_matches('+') == caller.called.trim_start_matches('+');
     let prefixed =
@@ -55,7 +55,9 @@ pub(crate) fn read_redirect(
     response: &Message,
     is_followed: bool,
 ) -> Result<(), Refusal> {
-    let (Some(route), Some(caller)) = (core.route.as_deref_mut(), core.caller.as_deref_mut()) else { return Ok(()) };
+    let (Some(route), Some(caller)) = (core.setup.route.as_deref_mut(), core.caller.as_deref_mut()) else {
+        return Ok(());
+    };
     let (Target::Trunk(trunk), Ok(called)) = (&attempt.plan.target, caller.called.parse()) else { return Ok(()) };
     // By default, a carrier that we pay is not trusted.
     let is_trusted = trunk.trust_rn.unwrap_or_else(|| trunk.egress.as_ref().is_none_or(|to| to.buy_deck.is_none()));
@@ -123,7 +125,7 @@ fn without_portability(parameters: &str) -> String {
 
 /// Like [`add_parameters`], for a forwarded or transferred number.
 pub(crate) fn add_looked_up(core: &Core, attempt: &mut Try) {
-    let known = core.route.as_ref().and_then(|route| route.findings_of(&attempt.plan));
+    let known = core.setup.route.as_ref().and_then(|route| route.findings_of(&attempt.plan));
     if known.is_some_and(|known| known.is_dipped) && attempt.ported.is_empty() {
         attempt.ported = dipped(attempt.lrn().and(attempt.plan.ported), "").into();
     }

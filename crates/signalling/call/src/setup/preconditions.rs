@@ -41,10 +41,10 @@ pub(crate) fn answer_report(core: &mut Core, env: &Env<'_>, request: &Incoming) 
         Err(error) => return core.refuse_description(env, request.server, error),
     };
     if moves || core.media.terms() != before {
-        core.reinvite = Some(TransferReinvite::news(MediaSide::B, env.now.mono));
+        core.change.reinvite = Some(TransferReinvite::news(MediaSide::B, env.now.mono));
     }
     if !is_reserving(core) {
-        core.reliability.iter_mut().for_each(|own| own.reserves_until = None);
+        core.setup.reliability.iter_mut().for_each(|own| own.reserves_until = None);
     }
     local::respond(core, env, request, None, answer, None);
 }
@@ -72,6 +72,6 @@ pub(crate) fn delay_answer(core: &mut Core, env: &Env<'_>, attempt: &Try, answer
             reply.header(Name::Require, peer::PRECONDITION).finish_with("application/sdp", &sdp)
         });
     }
-    core.reliability.as_mut()?.reserves_until = is_reserving(core).then_some(env.now.mono + MAX_WAIT);
+    core.setup.reliability.as_mut()?.reserves_until = is_reserving(core).then_some(env.now.mono + MAX_WAIT);
     Some(())
 }

@@ -95,7 +95,7 @@ fn absorb(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) {
     let known = core.paths.len();
     let Some(path) = fork::path_of(core, env, attempt, message) else { return };
     // A node that takes the call over needs the dialog to find out whether this callee has answered.
-    core.out.extend((path >= known && core.invite.is_some()).then_some(Effect::Checkpoint(Point::C1)));
+    core.out.extend((path >= known && core.setup.invite.is_some()).then_some(Effect::Checkpoint(Point::C1)));
     let has_offer = reliability::has_offer(core) || offer::makes_offer(core, attempt);
     let needs_prack = message.lists(Name::Require, OPTION) && has_offer;
     if (!needs_prack || reliability::acknowledge(core, env, (path, attempt.side()), message)) && message.has_sdp() {
@@ -106,7 +106,7 @@ fn absorb(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) {
 /// Rewrites the callee's SDP for the caller.
 fn describe(core: &mut Core, message: &Message, reliable: bool) -> Option<Bytes> {
     let body = message.sdp()?;
-    let caller_offered = core.invite.as_ref().is_some_and(|invite| invite.has_sdp());
+    let caller_offered = core.setup.invite.as_ref().is_some_and(|invite| invite.has_sdp());
     if caller_offered {
         return core.media.answer(&mut core.out, MediaSide::B, &body, reliable, false).ok();
     }

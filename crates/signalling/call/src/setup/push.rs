@@ -24,7 +24,7 @@ pub(super) fn wake(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Option<
     attempt.client = core.number();
     core.out.push_back(Effect::Inquire { id: attempt.client, inquiry: Box::new(inquiry) });
     // Waking takes seconds, and a caller that hears nothing hangs up.
-    if core.invite.is_some() && core.caller.as_ref().is_some_and(|caller| !caller.has_dialog) {
+    if core.setup.invite.is_some() && core.caller.as_ref().is_some_and(|caller| !caller.has_dialog) {
         early_media::alert(core, env);
         early_media::ring(core, env);
     }

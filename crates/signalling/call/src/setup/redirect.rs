@@ -54,7 +54,7 @@ pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Me
     let is_passed = !is_emergency && sender.trunk().is_some_and(|trunk| trunk.redirect != Redirect::Follow);
     let is_customer = is_customer(env, &attempt.plan, is_emergency);
     // A carrier would place the new call in its own network, without a CDR of ours.
-    let is_for_carrier = core.caller.as_ref().is_some_and(|caller| !gate::dials_through_us(&caller.source));
+    let is_for_carrier = core.caller.as_ref().is_some_and(|caller| !caller.source.dials_through_us());
     let is_metered = (is_customer || attempt.plan.plan.is_none()) && is_for_carrier && gate::is_metered(env, &sender);
     let followed =
         if is_passed && !(is_metered && is_customer) { Followed::No } else { insert(core, env, attempt, message) };
@@ -87,7 +87,7 @@ pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Me
 /// Inserts the attempts that a 3xx requests before the remaining ones.
 fn insert(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Followed {
     let seed = core.rng.next();
-    let (Some(route), Some(caller)) = (core.route.as_mut(), core.caller.as_ref()) else { return Followed::No };
+    let (Some(route), Some(caller)) = (core.setup.route.as_mut(), core.caller.as_ref()) else { return Followed::No };
     if route.redirects >= env.settings.max_redirects {
         return Followed::No;
     }
@@ -217,7 +217,7 @@ fn number_of(called: &str) -> &str {
 /// The stored Identity headers (RFC 8224) for a call to the number `called`. Empty unless `is_known`, which means that
 /// the callee may see the caller ID.
 pub(crate) fn signatures(core: &Core, called: &str, is_known: bool) -> Vec<Box<str>> {
-    let route = core.route.iter().filter(|_| is_known);
+    let route = core.setup.route.iter().filter(|_| is_known);
     let all = route.flat_map(|route| &route.signatures).filter(|signature| *signature.called == *number_of(called));
     all.map(|signature| signature.identity.clone()).collect()
 }

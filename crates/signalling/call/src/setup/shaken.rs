@@ -84,7 +84,7 @@ fn verstat_in(env: &Env<'_>, source: &Source, invite: &Message) -> Option<String
 
 /// Runs `with` on the PASSporTs of the call. `None` if the caller's trunk does not verify.
 fn with_passports<T>(core: &Core, env: &Env<'_>, with: impl FnOnce(&Passports<'_>, &Call<'_>) -> T) -> Option<T> {
-    let (caller, invite) = (core.caller.as_deref()?, core.invite.as_deref()?);
+    let (caller, invite) = (core.caller.as_deref()?, core.setup.invite.as_deref()?);
     let policy = Some(policy(&caller.source)).filter(|policy| policy.verify != Verification::Off)?;
     let from = originator(env, &caller.source, invite).unwrap_or_default();
     let received = Received::of(core, env, caller);

@@ -90,7 +90,7 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Resul
     if let Some(requester) = attempt.requester.clone() {
         return originate(core, env, &requester, attempt, &offer.unwrap_or_default());
     }
-    let invite = core.invite.clone().ok_or(Failure::Transport)?;
+    let invite = core.setup.invite.clone().ok_or(Failure::Transport)?;
     let forwards = invite.max_forwards().unwrap_or(env.settings.max_forwards).saturating_sub(1);
     let located = offer.as_deref().and_then(|offer| pidf::with_offer(&invite, offer));
     let (content_type, body) = if core.caller.as_ref().is_some_and(|caller| emergency::omits_location(caller, attempt))

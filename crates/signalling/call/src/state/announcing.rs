@@ -87,7 +87,7 @@ impl Announcing {
         }
         // The CDR keeps the reason for the rejection, although the caller did not wait for it.
         if let Event::Cancelled { .. } = event {
-            core.is_ended_by_party = true;
+            core.end.is_ended_by_party = true;
             final_response::refuse(core, env, 487, 16);
         }
         let is_over = matches!(event, Event::Cancelled { .. } | Event::Anchored(None) | Event::Hangup { .. });

@@ -50,7 +50,7 @@ impl Answering {
         let kept = core.paths.swap_remove(path);
         core.paths.clear();
         core.paths.push(kept);
-        let offered = core.invite.as_ref().is_some_and(|invite| invite.has_sdp());
+        let offered = core.setup.invite.as_ref().is_some_and(|invite| invite.has_sdp());
         let is_negotiated = late_offer::conclude(core, env, answer);
         let described = if is_negotiated { Ok(None) } else { describe(core, offered, answer.sdp.clone()) };
         core.paths[0].early = None;
@@ -75,7 +75,7 @@ impl Answering {
             // The call that takes the caller's place answers a late offer in its stead.
             if let Some((client, invite)) = late.zip(replaces::pending_invite(core)) {
                 forward::late_answer(core, env, MediaSide::A, client, &invite);
-                core.reinvite = None;
+                core.change.reinvite = None;
             }
             core.forget_invite();
             core.paths[0].leg_mut(MediaSide::A).dialog.confirm_as_uas();
@@ -110,20 +110,20 @@ impl Answering {
         if let (Event::Timer, Some(doubt)) = (&event, doubt.as_mut())
             && doubt.on_timer(core, env)
         {
-            core.must_move_caller = true;
+            core.takeover.must_move_caller = true;
             return State::Connected(self.call);
         }
         match event {
             Event::Acknowledged { side: MediaSide::A, late, message } => {
                 let is_direct = direct.is_some_and(|direct| direct.on_ack(core, env, &message));
-                core.must_move_caller =
+                core.takeover.must_move_caller =
                     doubt.is_some() && late.is_none() && !ack::is_for_this_node(core, env, &message);
                 // A full checkpoint is needed if more changed than the ACK: a deferred request proceeds now, the
                 // caller has moved or is re-invited, the recording or a prompt starts, or an earlier attempt's channel
                 // was released meanwhile.
-                let has_changed = core.held.is_some()
+                let has_changed = core.deferred.held.is_some()
                     || is_direct
-                    || core.must_move_caller
+                    || core.takeover.must_move_caller
                     || core.media.has_recording()
                     || core.media.has_local_party()
                     || core.resources.acquired_targets().len() != self.channels;

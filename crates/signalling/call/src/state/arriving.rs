@@ -97,15 +97,15 @@ pub(crate) fn adopt(
     let read = read.ok().flatten().map(Arc::new);
     let invite = read.as_ref().unwrap_or(invite);
     let mut caller = Caller::of_invite(env, source, server, invite, flow, tag);
-    core.invite = Some(Arc::clone(invite));
+    core.setup.invite = Some(Arc::clone(invite));
     let rewritten = trunk_rules::received_invite(core, &caller, invite).map(|new| new.map(Arc::new));
     let rewritten = if is_too_large { Err(TooLarge) } else { rewritten };
     let rewritten = if caller.emergency { rewritten.or(Ok(None)) } else { rewritten };
     if let Ok(Some(invite)) = &rewritten {
         caller = Caller::of_invite(env, caller.source, server, invite, flow, caller.tag);
-        core.invite = Some(Arc::clone(invite));
+        core.setup.invite = Some(Arc::clone(invite));
     }
-    caller.stir = core.invite.as_ref().and_then(|invite| shaken::claims(env, &caller.source, invite));
+    caller.stir = core.setup.invite.as_ref().and_then(|invite| shaken::claims(env, &caller.source, invite));
     trunk_rules::begin_leg(core, &caller, None);
     trunk_rules::note_received_numbers(core, env.view, &caller);
     core.caller = Some(Box::new(caller));
@@ -136,7 +136,7 @@ fn refuse_unfit(core: &mut Core, env: &Env<'_>, server: u32, invite: &Message) -
     }
     if !core.is_placed() && lacks_keys(core, env) {
         let unfit = Unfit::BadSdp(sip::sdp::Error::NoKeys);
-        core.unfit = Some(unfit);
+        core.setup.unfit = Some(unfit);
         return Some(Clearing::refused(core, env, 488, 65, unfit.reason()));
     }
     None

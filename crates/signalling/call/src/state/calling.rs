@@ -65,7 +65,7 @@ impl Calling {
                 if emergency {
                     emergency::prepare(core, env, &plan);
                 }
-                core.route = Some(Box::new(Route::new(plan.attempts, since)));
+                core.setup.route = Some(Box::new(Route::new(plan.attempts, since)));
                 Self::begin(core, env).unwrap_or_else(|| Clearing::refused(core, env, 404, 3, "no route"))
             }
             Err(refusal) => Announcing::enter(core, env, Rejection::Unrouted(refusal)),
@@ -223,8 +223,8 @@ impl Calling {
 fn withdraw(core: &mut Core, env: &Env<'_>, server: Option<u32>) -> bool {
     core.out.extend(replaces::is_waiting(core).then_some(Effect::Checkpoint(Point::C1)));
     let has_caller = !replaces::has_caller_left(core);
-    if let Some(pending) = core.replacement.take_if(|pending| Some(pending.server) == server) {
-        core.held = None;
+    if let Some(pending) = core.change.replacement.take_if(|pending| Some(pending.server) == server) {
+        core.deferred.held = None;
         core.refuse(env, pending.server, 487);
         return has_caller;
     }

@@ -60,7 +60,7 @@ impl Clearing {
     pub(super) fn ended_early(core: &mut Core, env: &Env<'_>, attempt: Option<&Try>, ending: &Ending) -> State {
         let Ending { code, q850, by, .. } = *ending;
         if by == EndedBy::Caller {
-            core.is_ended_by_party = true;
+            core.end.is_ended_by_party = true;
             // The caller is gone, so checkpoint the end first: no other node may continue the call.
             conclude(core, env, attempt, ending, code);
             final_response::refuse(core, env, code, q850);
@@ -94,11 +94,11 @@ impl Clearing {
     ) -> State {
         let unacknowledged = core.tx.unacknowledged(MediaSide::A).is_some();
         let parties = Box::new(Parties::of(core, env, call));
-        core.is_ended_by_party = from.is_some();
+        core.end.is_ended_by_party = from.is_some();
         core.cancel_reinvites(env);
-        core.reinvite = None;
+        core.change.reinvite = None;
         progress::report(core, env, 487);
-        core.transfer = None;
+        core.change.transfer = None;
         transferor::end_now(core, env);
         let mut bye_waits = None;
         for side in [MediaSide::A, MediaSide::B].into_iter().filter(|side| Some(*side) != from) {
@@ -131,7 +131,7 @@ impl Clearing {
     }
 
     fn enter(core: &mut Core, env: &Env<'_>, row: Option<FinalRow>, bye_waits: Option<ByeReason>) -> State {
-        core.replacement = None;
+        core.change.replacement = None;
         core.refuse_open(env);
         crate::siprec::end(core, env);
         core.resources.release_channels(&mut core.out);
@@ -147,7 +147,7 @@ impl Clearing {
 
     /// Until when the ended call stays to answer retransmissions, if it still has transactions.
     fn linger_until(&self, core: &Core) -> Instant {
-        self.ended_at + if core.has_repeated_bye { LINGER_AFTER_LOSS } else { LINGER }
+        self.ended_at + if core.end.has_repeated_bye { LINGER_AFTER_LOSS } else { LINGER }
     }
 
     pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {

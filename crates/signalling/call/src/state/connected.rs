@@ -34,7 +34,7 @@ impl Connected {
 
     pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
         let lost = self.is_lost(core).then_some(Instant::ORIGIN);
-        let reinvite = core.reinvite.as_ref().and_then(|reinvite| reinvite.at);
+        let reinvite = core.change.reinvite.as_ref().and_then(|reinvite| reinvite.at);
         let owed = [lost, reinvite, transferor::poll_timeout(core)].into_iter().flatten();
         session_timers::poll_timeout(core).into_iter().chain(owed).chain([self.until]).min()
     }
@@ -165,7 +165,7 @@ impl Connected {
                 refused::reject(core, env, request, &refused::because(603, reason));
             }
             // Allow one transfer at a time.
-            (Method::Refer, _) if core.transfer.is_some() => core.refuse(env, server, 491),
+            (Method::Refer, _) if core.change.transfer.is_some() => core.refuse(env, server, 491),
             (Method::Refer, Referral::Pass)
                 if !replaces::names_dialog(message) && passing::pass(core, env, request) => {}
             (Method::Refer, _) => return Transferring::refer(self, core, env, request),
@@ -208,14 +208,14 @@ impl Connected {
     /// Joins the sender of an INVITE with Replaces once the other party has accepted it. If the request has failed, the
     /// party that was to be replaced gets its media settings back.
     fn settle(mut self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
-        let Some(pending) = &core.replacement else { return State::Connected(self) };
+        let Some(pending) = &core.change.replacement else { return State::Connected(self) };
         if pending.accepted.is_some() {
             let (party, leg) =
                 (Entrant { side: pending.side, invite: Some(pending.server), attempt: None }, pending.leg.clone());
             *self = join(core, env, party, Some((&self, leg)));
         } else if replaces::pending_invite(core).is_none() {
             pending.former.iter().for_each(|former| core.media.revert(pending.side, former));
-            core.replacement = None;
+            core.change.replacement = None;
             core.out.push_back(Effect::Checkpoint(Point::C4));
             return self.unless_left(core, env);
         }
@@ -261,7 +261,7 @@ impl Connected {
     fn cut_off(self: Box<Self>, core: &mut Core, env: &Env<'_>, reason: &str) -> State {
         let ending = Ending::new(200, 16, EndedBy::Switch, reason);
         let why = ByeReason::Ours(format!("Q.850;cause=16;text=\"{reason}\"").into());
-        if !core.has_run_dry {
+        if !core.end.has_run_dry {
             Clearing::note_end(core, env, &self, None, &ending);
         }
         self.release(core, env, &ending, why)

@@ -26,7 +26,7 @@ pub(super) struct Entrant<'a> {
 /// call so far, with the leg that replaces one of its own.
 pub(super) fn join(core: &mut Core, env: &Env<'_>, party: Entrant<'_>, into: Option<(&Connected, Leg)>) -> Connected {
     let Entrant { side, invite, attempt } = party;
-    let replacement = core.replacement.take_if(|pending| Some(pending.server) == invite);
+    let replacement = core.change.replacement.take_if(|pending| Some(pending.server) == invite);
     let (recording, accepted) = replacement.map_or((None, None), |pending| (pending.recording, pending.accepted));
     let (former, leg) = into.unzip();
     // Our 2xx cannot be taken back, so it waits for the standby.
@@ -42,10 +42,10 @@ pub(super) fn join(core: &mut Core, env: &Env<'_>, party: Entrant<'_>, into: Opt
     }
     let call = attempt.map(|attempt| Connected::open(core, env, attempt, former)).or_else(|| former.cloned());
     core.out.extend(sends_answer.then_some(Effect::Checkpoint(Point::C2)));
-    core.route = None;
+    core.setup.route = None;
     if env.locals.routes.is_some() {
-        let checks_both = core.invite.as_ref().is_some_and(|invite| !invite.has_sdp());
-        core.port_check = Some(PortCheck { side, is_requested: false, checks_both });
+        let checks_both = core.setup.invite.as_ref().is_some_and(|invite| !invite.has_sdp());
+        core.change.port_check = Some(PortCheck { side, is_requested: false, checks_both });
     }
     steps::action::on_new_party(core, env, side);
     steps::visit::on_new_party(core, side);
@@ -70,7 +70,7 @@ pub(super) fn join(core: &mut Core, env: &Env<'_>, party: Entrant<'_>, into: Opt
 /// Ends the leg on `side` in favour of `leg`. A transferor is notified first, unless it suppressed the subscription.
 fn replace(core: &mut Core, env: &Env<'_>, call: &Connected, side: MediaSide, leg: Leg) {
     core.drop_pending(env);
-    let subscription = core.transfer.take_if(|it| it.by == side).and_then(|transfer| transfer.subscription);
+    let subscription = core.change.transfer.take_if(|it| it.by == side).and_then(|transfer| transfer.subscription);
     match subscription {
         Some(subscription) => progress::notify(core, env, subscription, 200),
         None => core.bye(env, side, &ByeReason::Unspecified),
@@ -82,6 +82,6 @@ fn replace(core: &mut Core, env: &Env<'_>, call: &Connected, side: MediaSide, le
     let old = std::mem::replace(core.paths[0].leg_mut(side), leg);
     core.count_end(&call.end_of(side, env), &old, side, call);
     if subscription.is_some() && !old.gone {
-        core.transferor = Some(Box::new(Transferor { side, leg: Leg { guest, ..old }, credentials }));
+        core.change.transferor = Some(Box::new(Transferor { side, leg: Leg { guest, ..old }, credentials }));
     }
 }

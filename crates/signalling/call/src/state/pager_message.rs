@@ -106,7 +106,7 @@ impl PagerMessage {
             Err(refusal) => return answer(core, env, &sender, (refusal.sip_code(), "")),
         };
         let is_emergency = plan.emergency;
-        core.route = Some(Box::new(Route::new(route(plan), env.now.mono)));
+        core.setup.route = Some(Box::new(Route::new(route(plan), env.now.mono)));
         let Some(mut attempt) = core.begin_attempt(env) else {
             return answer(core, env, &sender, (404, "No Route For Texts"));
         };

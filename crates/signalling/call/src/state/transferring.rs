@@ -6,6 +6,7 @@ use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::event::{Event, Incoming};
 use crate::core::leg::Leg;
+use crate::core::pending::OfferedCodecs;
 use crate::core::pending::{Subscription, Transfer, TransferReinvite};
 use crate::dialog::{abandoned_invite, local};
 use crate::effect::Point;
@@ -19,6 +20,7 @@ use crate::state::State;
 use crate::state::join::{Entrant, join};
 use crate::steps::{self, Dialled, Outcome, Step, action};
 use crate::transfer::attended::{self, Link};
+use crate::transfer::codecs;
 use crate::transfer::onward::Onward;
 use crate::transfer::refer;
 use crate::transfer::{blind, onward, progress, refused, reinvite};
@@ -31,7 +33,7 @@ use sip::sdp::Error;
 use std::time::Duration;
 use transcoder::Codec;
 
-/// A call whose [`Core::transfer`] is in progress.
+/// A call whose transfer is in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Transferring {
     pub(crate) call: Box<Connected>,
@@ -51,7 +53,7 @@ impl NewParty {
     /// Begins the new leg of the call's transfer.
     fn call(core: &mut Core, env: &Env<'_>, call: &Connected) -> Result<Self, Ending> {
         let no_target = || refused::because(500, "no route");
-        let by = core.transfer.as_ref().ok_or_else(no_target)?.by;
+        let by = core.change.transfer.as_ref().ok_or_else(no_target)?.by;
         core.media.received(by.other()).ok_or_else(|| refused::because(488, "incompatible media"))?;
         let dial = |core: &mut Core, number: &str, referred_by| {
             let caller = blind::transferor(core, env, by, number).ok_or_else(|| refused::because(403, "no route"))?;
@@ -75,8 +77,8 @@ impl NewParty {
             }
             _ => crate::bridge::stand_in(core, env, call, by).ok_or_else(no_target)?,
         };
-        core.route = Some(Box::new(route));
-        let is_repeated = core.transfer.as_ref().is_some_and(|transfer| transfer.transcodes);
+        core.setup.route = Some(Box::new(route));
+        let is_repeated = core.change.transfer.as_ref().is_some_and(|transfer| transfer.codecs != OfferedCodecs::Known);
         core.out.extend((!is_repeated).then_some(Effect::Event(Count::Transferring)));
         Dialling::begin(core, env).map(Box::new).map(Self::Dialled).ok_or_else(|| refused::because(404, "no route"))
     }
@@ -89,7 +91,7 @@ impl Transferring {
             return State::Connected(call);
         }
         // Its sender tries again, so this is not worth a CDR.
-        if refer::is_busy(core) || core.transfer.is_some() {
+        if refer::is_busy(core) || core.change.transfer.is_some() {
             core.refuse(env, request.server, 491);
             return State::Connected(call);
         }
@@ -157,7 +159,7 @@ impl Transferring {
                         connect(core, env, &self.call, party, (leg, Some(link.media.clone()), answer), Some(message))
                             .unwrap_or_else(|_| refuse(self.call, core, env, &not_linked(488)))
                     }
-                    488 | 606 if turn_to_transcoding(core, env, Some(&link.media)) => State::Connected(self.call),
+                    488 | 606 if codecs::widen(core, env, Some(&link.media), None) => State::Connected(self.call),
                     code => refuse(self.call, core, env, &not_linked(code)),
                 }
             }
@@ -192,8 +194,8 @@ impl Transferring {
     /// Cancels the dialling of a menu or queue, because its caller is changing. It dials again once the call is ready.
     fn suspend(self, core: &mut Core, env: &Env<'_>) -> Box<Connected> {
         self.cancel(core, env, &Ending::cancelled());
-        core.route = None;
-        core.transfer.take().into_iter().for_each(|transfer| progress::restore_relay(core, env, *transfer));
+        core.setup.route = None;
+        core.change.transfer.take().into_iter().for_each(|transfer| progress::restore_relay(core, env, *transfer));
         reinvite::on_timer(core, env);
         core.out.push_back(Effect::Checkpoint(Point::C4));
         self.call
@@ -259,7 +261,7 @@ impl Transferring {
                 core.resources.release_egress(&mut core.out, failed.attempt.number);
                 core.fail_attempt(env, &failed.attempt, &failed.ending);
                 if matches!(failed.failure.code(), 488 | 606)
-                    && turn_to_transcoding(core, env, failed.attempt.media.as_deref())
+                    && codecs::widen(core, env, failed.attempt.media.as_deref(), Some(&failed.attempt.callee()))
                 {
                     return State::Connected(self.call);
                 }
@@ -276,21 +278,11 @@ fn accept(core: &mut Core, env: &Env<'_>, call: &Connected, request: &Incoming) 
     let asked = refer::read(core, env, side, message).map_err(refused::unreadable)?;
     let id = message.cseq().map_or(0, |cseq| cseq.number);
     let subscription = asked.subscribes.then_some(Subscription { side, id, notified: 0 });
-    core.transfer = Some(Transfer::new(side, Some(message.clone()), subscription));
-    let target = NewParty::call(core, env, call).inspect_err(|_| core.transfer = None)?;
+    core.change.transfer = Some(Transfer::new(side, Some(message.clone()), subscription));
+    let target = NewParty::call(core, env, call).inspect_err(|_| core.change.transfer = None)?;
     refer::accept(core, env, server, side, &asked);
     progress::report(core, env, 100);
     Ok(target)
-}
-
-/// After the new party has rejected the `offered` media, lets the transfer begin again with the codecs that we can
-/// convert. The remaining party's last SDP often names only one of its own. Returns `false` if that would add none.
-fn turn_to_transcoding(core: &mut Core, env: &Env<'_>, offered: Option<&Media>) -> bool {
-    let has_budget = !env.settings.engine_budget.is_spent() || core.has_emergency_service();
-    let Some(transfer) = core.transfer.as_mut().filter(|it| has_budget && !it.transcodes) else { return false };
-    transfer.transcodes = offered.is_some_and(|media| media.could_transcode(transfer.by.other()));
-    core.route = None;
-    transfer.transcodes
 }
 
 fn not_linked(code: u16) -> Ending {
@@ -299,7 +291,7 @@ fn not_linked(code: u16) -> Ending {
 
 /// Like [`fail`], for a transfer that has no attempt whose CDR row would give the reason.
 fn refuse(call: Box<Connected>, core: &mut Core, env: &Env<'_>, why: &Ending) -> State {
-    let by = core.transfer.as_ref().map(|transfer| transfer.by).unwrap_or_default();
+    let by = core.change.transfer.as_ref().map(|transfer| transfer.by).unwrap_or_default();
     match steps::current(core, env, by) {
         Some(Step::Join(refer) | Step::Dial(Dialled::Referred(refer))) => {
             refused::record_refer(core, env, by, &refer, why)
@@ -313,16 +305,16 @@ fn refuse(call: Box<Connected>, core: &mut Core, env: &Env<'_>, why: &Ending) ->
 
 /// Ends a failed transfer and notifies the transferor. The call continues unless the transferor has hung up.
 fn fail(call: Box<Connected>, core: &mut Core, env: &Env<'_>, code: u16) -> State {
-    core.route = None;
+    core.setup.route = None;
     core.free_spare_ports();
     progress::report(core, env, code);
-    let is_requested =
-        action::on_failed_transfer(core, env, code) || core.transfer.as_ref().is_some_and(|it| it.refer.is_some());
+    let is_requested = action::on_failed_transfer(core, env, code)
+        || core.change.transfer.as_ref().is_some_and(|it| it.refer.is_some());
     // If others have joined, the bridge replaces a transferor that has left.
     let has_company = call.left.is_some() && core.media.has_company();
-    if let Some(transfer) = core.transfer.as_mut().filter(|_| has_company && is_requested) {
+    if let Some(transfer) = core.change.transfer.as_mut().filter(|_| has_company && is_requested) {
         (transfer.refer, transfer.subscription, transfer.early) = (None, None, None);
-    } else if let Some(transfer) = core.transfer.take().filter(|_| call.left.is_none()) {
+    } else if let Some(transfer) = core.change.transfer.take().filter(|_| call.left.is_none()) {
         if !is_requested {
             steps::finish(core, env, transfer.by, Outcome::Failed("onward leg failed"));
         }
@@ -342,7 +334,8 @@ fn connect(
     response: Option<&Message>,
 ) -> Result<State, Error> {
     let (side, stays, invite) = (party.side, party.side.other(), party.invite.unwrap_or_default());
-    let sent_sdp = core.media.last(stays).filter(|_| core.paths[0].leg(side).is_local() && core.reinvite.is_none());
+    let sent_sdp =
+        core.media.last(stays).filter(|_| core.paths[0].leg(side).is_local() && core.change.reinvite.is_none());
     let former_codec = sent_sdp.as_ref().and_then(|_| core.media.codec_of(stays));
     core.paths.truncate(1);
     let new = leg.zip(media.zip(sdp)).ok_or(Error::NoOffer);
@@ -359,7 +352,7 @@ fn connect(
         && former_codec == Some(Codec::G722)
         && core.media.keep_codec(&mut core.out, env, stays, Codec::G722).is_some();
     let reinvite = TransferReinvite { may_be_rejected, former_codec, ..TransferReinvite::new(stays, env.now.mono) };
-    core.reinvite = (!(is_transcoded && keeps_audio(core))).then_some(reinvite);
+    core.change.reinvite = (!(is_transcoded && keeps_audio(core))).then_some(reinvite);
     reinvite::on_timer(core, env);
     Ok(State::Connected(Box::new(call)))
 }

@@ -24,7 +24,7 @@ const ADMISSION: Duration = Duration::from_secs(5);
 
 /// Queues an action; `false` if the call has too many.
 pub(crate) fn add(core: &mut Core, action: CallAction) -> bool {
-    core.out.push_back(Effect::Checkpoint(if core.invite.is_some() { Point::C1 } else { Point::C4 }));
+    core.out.push_back(Effect::Checkpoint(if core.setup.invite.is_some() { Point::C1 } else { Point::C4 }));
     core.actions.get_or_insert_default().add(action)
 }
 
@@ -118,7 +118,7 @@ pub(super) fn advance(core: &mut Core, env: &Env<'_>, call: &Connected) -> Optio
     if core.is_placed() && core.trunk_at(MediaSide::B).is_some_and(|trunk| trunk.voicemail().is_some()) {
         return Some(Event::Hangup { reason: "party is not a person" });
     }
-    let can_start = has_ready_party(core) && core.transfer.is_none();
+    let can_start = has_ready_party(core) && core.change.transfer.is_none();
     let is_idle = core.is_placed() && !core.media.has_company() && !core.has_emergency_service();
     let actions = core.actions.as_mut()?;
     if let Some(action) = actions.pending().filter(|_| can_start).cloned() {
@@ -163,7 +163,7 @@ fn start(core: &mut Core, env: &Env<'_>, call: &Connected, action: &CallAction) 
         ActionKind::Play | ActionKind::Collect => take_floor(core, env, side?)?,
         ActionKind::Transfer => {
             check_transfer(core, env, call, side?, action)?;
-            core.transfer = Some(Transfer::new(side?, None, None));
+            core.change.transfer = Some(Transfer::new(side?, None, None));
         }
         // The links between calls must form a tree.
         ActionKind::Join | ActionKind::Listen if core.is_placed() && core.media.members().is_empty() => {}

@@ -190,7 +190,7 @@ fn overflow(core: &mut Core, env: &Env<'_>, side: MediaSide, queue: &Queue, reas
 
 /// Sends the report if it is due. Returns `true` if the visit has ended instead.
 pub(super) fn update(core: &mut Core, env: &Env<'_>, call: &Connected) -> bool {
-    let (now, id, is_transferring) = (env.now.mono, core.id, core.transfer.is_some());
+    let (now, id, is_transferring) = (env.now.mono, core.id, core.change.transfer.is_some());
     let Some(side) = SIDES.into_iter().find(|side| visit_mut(core, *side).is_some()) else { return false };
     let Some(visit) = visit_mut(core, side).filter(|visit| visit.due <= now) else { return false };
     visit.due = now + REPORT_INTERVAL;

@@ -157,13 +157,13 @@ pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) 
         id: core.id,
         rng: core.rng.clone(),
         last_number: core.last_number,
-        takeovers: core.takeovers,
+        takeovers: core.takeover.count,
         attempts: core.attempts,
         caller: caller_part(core, caller),
         invites: invites(core),
         progress,
-        signatures: core.route.as_ref().map_or_else(Vec::new, |route| route.signatures.clone()),
-        is_reinvite_news: core.reinvite.is_some_and(|reinvite| !reinvite.vital),
+        signatures: core.setup.route.as_ref().map_or_else(Vec::new, |route| route.signatures.clone()),
+        is_reinvite_news: core.change.reinvite.is_some_and(|reinvite| !reinvite.vital),
         deals: callees.clone().map(|callee| callee.deal.clone()).collect(),
         security,
         reserved: reserved(callees.clone()),
@@ -178,7 +178,7 @@ pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) 
             leg_payers: core.resources.payers().iter().map(StoredLegPayers::of).collect(),
             attempt_members,
             forwarding_users,
-            missed: core.route.as_ref().and_then(|route| Some(diversion_reason(route.missed?).to_owned())),
+            missed: core.setup.route.as_ref().and_then(|route| Some(diversion_reason(route.missed?).to_owned())),
             is_group_ringing: matches!(state, State::Calling(state) if !state.dialling.group.is_empty()),
             onward: StoredOnward::of(core),
             leg_charges: (0..).zip(callees).filter_map(leg_charges).collect(),
@@ -294,7 +294,7 @@ fn held(core: &Core, call: &Connected, answer: Option<AnswerPart>, now: Now) -> 
     let timeless = |callee: &Callee| Callee { answered_mono: None, ..callee.clone() };
     // A takeover moves the present parties, with their own settings, before it repeats a Replaces.
     let mut media = core.media.clone();
-    core.replacement.iter().for_each(|it| it.former.iter().for_each(|former| media.revert(it.side, former)));
+    core.change.replacement.iter().for_each(|it| it.former.iter().for_each(|former| media.revert(it.side, former)));
     Some(Established {
         legs: [leg_part(path.leg(MediaSide::A), now), leg_part(path.leg(MediaSide::B), now)],
         attempt: path.attempt,
@@ -306,9 +306,9 @@ fn held(core: &Core, call: &Connected, answer: Option<AnswerPart>, now: Now) -> 
         talked: [talked(Some(&call.callee)), talked(call.other.as_deref()), now.mono.since(call.answered)],
         left: call.until.since(now.mono),
         targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, Party::at(to))).collect(),
-        transferor: core.transferor.as_ref().map(|transferor| (transferor.side, leg_part(&transferor.leg, now))),
-        reinvite: core.reinvite.map(|reinvite| reinvite.side),
-        transfer: core.transfer.as_ref().map(|transfer| TransferPart { subscription: transfer.subscription }),
+        transferor: core.change.transferor.as_ref().map(|transferor| (transferor.side, leg_part(&transferor.leg, now))),
+        reinvite: core.change.reinvite.map(|reinvite| reinvite.side),
+        transfer: core.change.transfer.as_ref().map(|transfer| TransferPart { subscription: transfer.subscription }),
         answer,
     })
 }
@@ -325,11 +325,11 @@ pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
         Box::from(fork::reused_tag(core, path).map_or(path.leg(MediaSide::A).dialog.local_tag(), |tag| tag))
     });
     Some(Setup {
-        invite: core.invite.as_ref()?.bytes().clone(),
+        invite: core.setup.invite.as_ref()?.bytes().clone(),
         anchored: core.resources.is_anchored(),
         targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, Party::at(to))).collect(),
         attempt: attempt.map(|attempt| try_part(attempt, rest, now)),
-        route: core.route.as_deref().map_or_else(RoutePart::default, |route| route_part(ringing, route)),
+        route: core.setup.route.as_deref().map_or_else(RoutePart::default, |route| route_part(ringing, route)),
         early_tags: former.chain(paths).collect(),
         bound: core.paths.iter().any(|path| path.early.is_some() || reliable),
         early: core.paths.iter().map(|path| leg_part(path.leg(MediaSide::B), now)).collect(),

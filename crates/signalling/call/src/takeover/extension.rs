@@ -119,7 +119,7 @@ impl StoredLegPayers {
 /// A node that takes over resumes the transfer. An older node fails it instead.
 impl StoredTransfer {
     pub(crate) fn of(core: &Core, call: &Connected, now: Now) -> Option<Box<Self>> {
-        let Transfer { by, ref refer, rings, .. } = **core.transfer.as_ref()?;
+        let Transfer { by, ref refer, rings, .. } = **core.change.transfer.as_ref()?;
         let refer = refer.as_ref().map(|it| it.bytes().to_vec()).or(core.has_transfer_action().then(Vec::new))?;
         let left_ms = call.left.map(|(_, at)| now.mono.since(at.mono).as_millis() as u64);
         Some(Box::new(Self { refer, is_by_b: by == MediaSide::B, left_ms, rings }))
@@ -137,8 +137,9 @@ impl WaitingCall {
     /// The pending INVITE with Replaces, if it `is_phone`'s or else another call's. A pickup is not stored, because the
     /// INVITE that it names ends with this node.
     pub(crate) fn of(core: &Core, is_phone: bool) -> Option<Box<Self>> {
-        let pending = core.replacement.as_ref().filter(|it| it.leg.guest.is_some() == is_phone)?;
-        let server = core.tx.servers.iter().find(|server| server.id == pending.server && core.transfer.is_none())?;
+        let pending = core.change.replacement.as_ref().filter(|it| it.leg.guest.is_some() == is_phone)?;
+        let server =
+            core.tx.servers.iter().find(|server| server.id == pending.server && core.change.transfer.is_none())?;
         let (invite, flow) = (server.request.as_ref()?.bytes().to_vec(), postcard::to_allocvec(&server.to).ok()?);
         let sender = StoredGuest::of(core, pending.side, &pending.leg);
         Some(Box::new(Self { invite, has_caller_left: replaces::has_caller_left(core), sender, flow }))

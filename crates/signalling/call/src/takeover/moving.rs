@@ -99,7 +99,7 @@ impl Moving {
             let legs = path.legs.iter_mut().zip(returning).zip(locals);
             legs.for_each(|((leg, returns), locals)| leg.take_over(locals, spare, returns));
         }
-        if let Some(transferor) = &mut core.transferor {
+        if let Some(transferor) = &mut core.change.transferor {
             transferor.leg.take_over(env.locals, spare, false);
         }
         if let Some(undone) = undone {
@@ -107,7 +107,7 @@ impl Moving {
         }
         transferor::end_now(core, env);
         // The takeover re-INVITE makes a pending transfer re-INVITE redundant.
-        core.reinvite = None;
+        core.change.reinvite = None;
         if call.is_lost(core) {
             return None;
         }
@@ -228,7 +228,7 @@ impl Moving {
             }
             // An INVITE with Replaces waits until the parties have moved.
             Event::Request(request) if request.message.to_tag().is_none() => {
-                core.held = Some(Box::new(Event::Request(request)));
+                core.deferred.held = Some(Box::new(Event::Request(request)));
                 State::Connected(call)
             }
             Event::Request(request) => self.on_request(core, env, call, request),

@@ -69,7 +69,7 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
     let since = state.since;
     let is_stored = |missed: &Missed| more.missed.as_deref() == Some(diversion_reason(*missed));
     let missed = [Missed::Busy, Missed::NoAnswer, Missed::Unreachable].into_iter().find(is_stored);
-    core.route = Some(Box::new(Route { made, redirects, signatures, missed, ..Route::new(attempts, since) }));
+    core.setup.route = Some(Box::new(Route { made, redirects, signatures, missed, ..Route::new(attempts, since) }));
     match setup.attempt {
         Some(part) => Calling::resume(core, env, restore_try(env, part, caller, since)),
         None => Calling::begin(core, env).unwrap_or_else(|| Admitting::enter(core, env, state.since)),
@@ -78,7 +78,7 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
 
 /// Rebuilds the caller from its INVITE, with a flow to it from this node.
 fn adopt_caller(core: &mut Core, env: &Env<'_>, setup: &Setup) {
-    let (Some(former), Some(invite)) = (core.caller.take(), core.invite.clone()) else { return };
+    let (Some(former), Some(invite)) = (core.caller.take(), core.setup.invite.clone()) else { return };
     // A WebRTC client, or a phone over TLS, is unreachable until it reconnects.
     let is_met = match former.flow.transport {
         Transport::Udp | Transport::Tcp => true,
@@ -161,7 +161,8 @@ fn keep_early_dialogs(core: &mut Core, env: &Env<'_>, setup: &Setup, invites: &[
 /// Asks the caller at once whether it still waits, because the previous node may have gone on to serve the whole call.
 /// The CSeq is below that of any later request.
 fn probe_caller(core: &mut Core, env: &Env<'_>) -> Option<()> {
-    let (caller, invite) = (core.caller.as_ref().filter(|it| it.has_dialog && it.server != 0)?, core.invite.as_ref()?);
+    let (caller, invite) =
+        (core.caller.as_ref().filter(|it| it.has_dialog && it.server != 0)?, core.setup.invite.as_ref()?);
     let leg = Leg::new(Dialog::uas(invite, &caller.tag)?, caller.flow, caller.roams, invite, env.locals);
     core.request_detached(env, (MediaSide::A, leg), (Method::Options, Purpose::StillWaits), None);
     Some(())

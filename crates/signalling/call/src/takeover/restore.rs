@@ -38,7 +38,7 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (
     let mut core = Core::new(snapshot.id, 0);
     core.rng = snapshot.rng;
     core.last_number = snapshot.last_number;
-    core.takeovers = snapshot.takeovers;
+    core.takeover.count = snapshot.takeovers;
     core.note_age(age);
     core.attempts = snapshot.attempts;
     core.actions = snapshot.extension.actions.as_deref().map(Actions::restored);
@@ -89,10 +89,11 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (
             core.audio = snapshot.extension.gaps.map(|gaps| AudioLog::restored(gaps, past(env.now.mono, age)));
             let services = snapshot.extension.services.map(|it| Services::restored(*it, core.id, env.now.mono, age));
             restore_media(&mut core.media, env, services, snapshot.extension.dropped_codecs as u16);
-            core.reinvite.iter_mut().for_each(|reinvite| reinvite.vital = !snapshot.is_reinvite_news);
+            core.change.reinvite.iter_mut().for_each(|reinvite| reinvite.vital = !snapshot.is_reinvite_news);
             let gone = SIDES.into_iter().find(|side| undone.waiting.is_some() && core.paths[0].leg(*side).gone);
             call.left = gone.map(|side| (side, ago(env.now, age)));
-            core.transfer = snapshot.extension.transfer.and_then(|stored| stored.restore(&mut call, ago(env.now, age)));
+            core.change.transfer =
+                snapshot.extension.transfer.and_then(|stored| stored.restore(&mut call, ago(env.now, age)));
             State::Connected(Box::new(call))
         }
     };
@@ -121,7 +122,7 @@ fn restore_invite(core: &mut Core, env: &Env<'_>, caller: &mut Caller, bytes: &b
         caller.server = core.serve(env, MediaSide::A, &caller.flow, &invite);
     }
     core.isup = crate::core::sip_i::Status::restored(&invite, isup_acm);
-    core.invite = Some(invite);
+    core.setup.invite = Some(invite);
 }
 
 /// Adds the media state that is in the extension block, or is derived from the rest.
@@ -175,11 +176,11 @@ fn restore_held(core: &mut Core, env: &Env<'_>, held: Established, age: Duration
     let path = Path { legs, early: None, attempt: held.attempt, invite: 0, is_announced: true, rseq: 0 };
     core.paths = SmallVec::from_iter([Box::new(path)]);
     core.media = held.media;
-    core.transferor = held.transferor.map(|(side, part)| {
+    core.change.transferor = held.transferor.map(|(side, part)| {
         let leg = restore_leg(part, age, now);
         Box::new(Transferor { side, credentials: core.credentials_for(&leg), leg })
     });
-    core.reinvite = held.reinvite.map(|side| TransferReinvite::new(side, now));
+    core.change.reinvite = held.reinvite.map(|side| TransferReinvite::new(side, now));
     let since = |callee: Callee, talked| Callee { answered_mono: Some(past(now, talked)), ..callee };
     let [of_callee, of_other, in_all] = held.talked.map(|talked| talked + age);
     let until = now + held.left.saturating_sub(age);

@@ -49,7 +49,7 @@ impl Undone {
     /// another.
     pub(crate) fn take_back(self, core: &mut Core, env: &Env<'_>, place: Restored) {
         // A transfer that is dialled again needs the channels of its cancelled INVITEs.
-        let is_resumed = core.transfer.is_some() || core.programs.is_some();
+        let is_resumed = core.change.transfer.is_some() || core.programs.is_some();
         release_spare_egress(
             core,
             if is_resumed { &[] } else { &self.invites },
@@ -62,7 +62,7 @@ impl Undone {
         self.waiting.and_then(|waiting| waiting.resume(core, env, place));
         let Some(TransferPart { subscription }) = self.transfer else { return };
         core.free_spare_ports();
-        match &mut core.transfer {
+        match &mut core.change.transfer {
             Some(resumed) => resumed.subscription = subscription,
             None => subscription.into_iter().for_each(|to| progress::notify(core, env, to, 503)),
         }
@@ -143,7 +143,7 @@ impl WaitingCall {
         } else {
             replaces::receive(core, env, Arc::new(invite), &Flow::between_calls())
         };
-        core.held = request.map(Box::new).or(core.held.take());
+        core.deferred.held = request.map(Box::new).or(core.deferred.held.take());
         self.has_caller_left.then(|| final_response::refuse(core, env, 487, 16))
     }
 }

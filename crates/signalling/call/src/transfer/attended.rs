@@ -6,7 +6,9 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::leg::{GUEST, Leg};
+use crate::core::pending::OfferedCodecs;
 use crate::core::transactions::{Client, Purpose};
+use crate::dialog::replaces::TRANSCODED_PARAMETER;
 use crate::effect::MediaSide;
 use crate::id::CallId;
 use crate::identity::asserted::escaped;
@@ -58,10 +60,16 @@ fn invite(core: &mut Core, env: &Env<'_>, by: MediaSide, other: CallId, asked: &
         known.map_or_else(|| "anonymous".to_owned(), |number| escaped(&number).into_owned())
     });
     let (tag, seed) = (core.tag(by), core.rng.next());
+    let mark = core
+        .change
+        .transfer
+        .as_ref()
+        .filter(|it| it.codecs == OfferedCodecs::Transcoded)
+        .map_or("", |_| TRANSCODED_PARAMETER);
     let mut invite = Builder::request(Method::Invite, &format!("sip:{other}@{here}"))
         .header(Name::Via, core.via(env, &flow, number))
         .header(Name::MaxForwards, env.settings.max_forwards)
-        .header(Name::From, format_args!("<sip:{from}@{here}>;tag={tag}"))
+        .header(Name::From, format_args!("<sip:{from}@{here}>;tag={tag}{mark}"))
         .header(Name::To, format_args!("<sip:{to}@{here}>"))
         .header(Name::CallId, format_args!("{seed:016x}"))
         .header(Name::CSeq, "1 INVITE")

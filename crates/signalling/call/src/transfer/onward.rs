@@ -24,7 +24,7 @@ use trunk::caller::Names;
 
 /// The program of the menu or stream that has answered `attempt`; `None` unless a DID led there.
 pub(crate) fn program(core: &Core, env: &Env<'_>, attempt: &Try) -> Option<Program> {
-    let (caller, invite) = (core.caller.as_deref()?, core.invite.as_deref());
+    let (caller, invite) = (core.caller.as_deref()?, core.setup.invite.as_deref());
     let party = attempt.payer().unwrap_or(caller);
     let transferred = attempt.requester.as_ref().map_or("", |requester| &requester.name);
     let received = invite.map_or(transferred, |invite| CallerDetails::of(invite).from);

@@ -10,7 +10,7 @@ use crate::core::event::Incoming;
 use crate::dialog::{forward, replaces};
 use crate::identity::numbers;
 use crate::records::charging::Ending;
-use crate::setup::gate::{dials_through_us, is_metered, plan_target};
+use crate::setup::gate::{is_metered, plan_target};
 use crate::transfer::{refer, refused};
 use routing::Refusal;
 
@@ -35,7 +35,7 @@ fn try_pass(core: &mut Core, env: &Env<'_>, request: &Incoming) -> Result<bool, 
     let receiver = core.party(side.other());
     // The receiver's new call would not be in the bridge or the recording, which may be those of a linked call.
     let is_shared = core.media.has_recording() || !core.media.members().is_empty() || receiver.is_none();
-    if receiver.as_ref().is_some_and(dials_through_us) {
+    if receiver.as_ref().is_some_and(|party| party.dials_through_us()) {
         // The target may be a name or an extension that only the receiver knows.
         let planned =
             refer::read(core, env, side, message).ok().map(|asked| plan_target(core, env, &sender, &asked.number));

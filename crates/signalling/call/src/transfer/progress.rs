@@ -15,7 +15,7 @@ use sip::Name;
 
 /// Reports a status of the new leg to the transferor, unless it repeats the last one.
 pub(crate) fn report(core: &mut Core, env: &Env<'_>, code: u16) {
-    let Some(transfer) = &mut core.transfer else { return };
+    let Some(transfer) = &mut core.change.transfer else { return };
     transfer.rings |= matches!(code, 180 | 183);
     if let Some(subscription) = transfer.subscription.filter(|subscription| subscription.notified != code) {
         transfer.subscription = Some(Subscription { notified: code, ..subscription });
@@ -39,7 +39,8 @@ pub(crate) fn notify(core: &mut Core, env: &Env<'_>, to: Subscription, code: u16
 
 /// Lets the remaining party hear the early media of a single `target`, or else ringback once the transferor is gone.
 pub(crate) fn play(core: &mut Core, env: &Env<'_>, target: Option<&Try>) {
-    let Some(mut transfer) = core.transfer.take_if(|transfer| transfer.rings && core.media.can_play_progress()) else {
+    let Some(mut transfer) = core.change.transfer.take_if(|transfer| transfer.rings && core.media.can_play_progress())
+    else {
         return;
     };
     // The keys of a DTLS handshake before the answer would not be stored.
@@ -61,11 +62,11 @@ pub(crate) fn play(core: &mut Core, env: &Env<'_>, target: Option<&Try>) {
             && SIDES.iter().all(|side| core.media.received(*side).is_some_and(|it| is_keyed(&it)))
         {
             core.pair(env, &Newcomer { needs_own_keys: true, ..core.guest(by, None, LinkSecurity::default()) }, None);
-            core.reinvite.get_or_insert(TransferReinvite::news(stays, env.now.mono));
+            core.change.reinvite.get_or_insert(TransferReinvite::news(stays, env.now.mono));
         }
         core.media.ring_in_place_of(&mut core.out, transfer.by);
     }
-    core.transfer = Some(transfer);
+    core.change.transfer = Some(transfer);
 }
 
 /// After a failed transfer, gives the relay back to the party that was to be replaced, on a port that it can reach.
@@ -73,7 +74,7 @@ pub(crate) fn restore_relay(core: &mut Core, env: &Env<'_>, transfer: Transfer) 
     let Some((ports, hosts)) = transfer.ports.zip(core.media.hosts()) else { return };
     if std::mem::replace(&mut core.media.ports, ports) != core.media.ports {
         core.resources.anchor(&mut core.out, core.media.wanted(0, hosts));
-        core.delayed = Some(Box::new(Event::Timer));
+        core.deferred.delayed = Some(Box::new(Event::Timer));
     }
-    core.reinvite = Some(TransferReinvite::news(transfer.by, env.now.mono));
+    core.change.reinvite = Some(TransferReinvite::news(transfer.by, env.now.mono));
 }

@@ -32,7 +32,7 @@ pub(crate) fn unreadable(code: u16) -> Ending {
 /// Rejects a REFER, and records why if the call is answered.
 pub(crate) fn reject(core: &mut Core, env: &Env<'_>, request: &Incoming, why: &Ending) {
     core.refuse(env, request.server, why.code);
-    if core.invite.is_none() {
+    if core.setup.invite.is_none() {
         record_refer(core, env, request.side, &request.message, why);
     }
 }

@@ -28,8 +28,8 @@ pub(crate) fn on_refreshed(core: &mut Core, env: &Env<'_>, side: MediaSide, clie
         let before = core.media.terms();
         // An incompatible answer changes nothing; the session continues as before.
         let is_taken = response.sdp().is_some_and(|body| core.media.repeated(&mut core.out, side, &body).is_ok());
-        if is_taken && core.reinvite.is_none() && !before.is_empty() && core.media.terms() != before {
-            core.reinvite = Some(TransferReinvite::news(side.other(), env.now.mono));
+        if is_taken && core.change.reinvite.is_none() && !before.is_empty() && core.media.terms() != before {
+            core.change.reinvite = Some(TransferReinvite::news(side.other(), env.now.mono));
         }
     }
     core.out.push_back(Effect::Checkpoint(Point::C4));
@@ -37,37 +37,40 @@ pub(crate) fn on_refreshed(core: &mut Core, env: &Env<'_>, side: MediaSide, clie
 
 /// Handles a re-INVITE that got no response. Returns whether the call can continue.
 pub(crate) fn on_lost(core: &mut Core) -> bool {
-    let goes_on = core.reinvite.is_some_and(|reinvite| !reinvite.vital);
+    let goes_on = core.change.reinvite.is_some_and(|reinvite| !reinvite.vital);
     if goes_on {
         core.media.close_offer();
-        core.reinvite = None;
+        core.change.reinvite = None;
     }
     goes_on
 }
 
 /// Sends the re-INVITE if it is due.
 pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) {
-    let Some(mut reinvite) = core.reinvite.filter(|reinvite| reinvite.at.is_some_and(|at| at <= env.now.mono)) else {
+    let Some(mut reinvite) = core.change.reinvite.filter(|reinvite| reinvite.at.is_some_and(|at| at <= env.now.mono))
+    else {
         return;
     };
     if is_busy(core, reinvite.side) {
         reinvite.at = Some(env.now.mono + PAUSE);
-        core.reinvite = Some(reinvite);
+        core.change.reinvite = Some(reinvite);
         return;
     }
-    let Some(body) = core.media.offer_again(reinvite.side.other()) else {
-        core.reinvite = None;
+    let Some(body) =
+        reinvite.asks_for_offer.then(bytes::Bytes::new).or_else(|| core.media.offer_again(reinvite.side.other()))
+    else {
+        core.change.reinvite = None;
         return;
     };
     if core.paths[0].leg(reinvite.side).is_local() {
         let is_lost = core.media.answer_locally(&mut core.out, reinvite.side, body).is_err() && reinvite.vital;
         core.events.extend(is_lost.then_some(Event::Hangup { reason: "parties cannot be joined" }));
-        core.reinvite = None;
+        core.change.reinvite = None;
         return core.out.push_back(Effect::Checkpoint(Point::C4));
     }
     reinvite.at = None;
     reinvite.tries += 1;
-    core.reinvite = Some(reinvite);
+    core.change.reinvite = Some(reinvite);
     let request = Request::new(env, "INVITE", Purpose::AfterTransfer(reinvite.side), &body);
     let new_party = core.leg(reinvite.side.other()).filter(|_| reinvite.vital);
     let identity = new_party.and_then(|leg| ConnectedIdentity::new(core, env, leg, reinvite.side));
@@ -92,10 +95,14 @@ pub(crate) fn on_response(
 ) -> Result<(), &'static str> {
     let code = message.code().unwrap_or(0);
     // A party may have joined since this re-INVITE was sent, which makes the next one due.
-    let Some(mut reinvite) = core.reinvite.filter(|it| code >= 200 && it.side == side && it.at.is_none()) else {
+    let Some(mut reinvite) = core.change.reinvite.filter(|it| code >= 200 && it.side == side && it.at.is_none()) else {
         core.meet_stray(env, client, message);
         return Ok(());
     };
+    if reinvite.asks_for_offer {
+        super::codecs::on_offer(core, env, side, client, message);
+        return Ok(());
+    }
     if code < 300 {
         ack::acknowledge(core, env, client, 0, b"");
         session_timers::refreshed(core, env, (0, side), message);
@@ -103,14 +110,14 @@ pub(crate) fn on_response(
         let moved = message.sdp().is_some_and(|body| core.media.moves(side, &body));
         let answered = forward::answered(core, side, message);
         core.media.close_offer();
-        core.reinvite = (moved && !reinvite.answers).then(|| reinvite.back(env.now.mono));
+        core.change.reinvite = (moved && !reinvite.answers).then(|| reinvite.back(env.now.mono));
         on_timer(core, env);
         core.out.push_back(Effect::Checkpoint(Point::C4));
         return if answered.is_err() && reinvite.vital { Err("answer cannot be used") } else { Ok(()) };
     }
     core.media.close_offer();
     if !matches!(code, 491 | 500) || reinvite.tries >= MAX_TRIES {
-        core.reinvite = None;
+        core.change.reinvite = None;
         // RFC 3261 §12.2.1.2: 408 and 481 mean that the dialog is gone.
         let keeps = |codec| core.media.keep_codec(&mut core.out, env, side, codec).is_some();
         let goes_on =
@@ -119,6 +126,6 @@ pub(crate) fn on_response(
     }
     let asked = Duration::from_secs(u64::from(message.retry_after().unwrap_or(0).min(10)));
     reinvite.at = Some(env.now.mono + glare::back_off(core, side).max(asked));
-    core.reinvite = Some(reinvite);
+    core.change.reinvite = Some(reinvite);
     Ok(())
 }

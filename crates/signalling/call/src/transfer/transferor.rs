@@ -11,18 +11,21 @@ use sip::{Message, Method};
 
 /// Returns whether `message` is a BYE from the detached transferor, and if so answers it and drops the leg.
 pub(crate) fn takes(core: &mut Core, env: &Env<'_>, server: u32, message: &Message) -> bool {
-    let is_its =
-        core.transferor.as_ref().is_some_and(|it| message.method() == Method::Bye && it.leg.dialog.matches(message));
+    let is_its = core
+        .change
+        .transferor
+        .as_ref()
+        .is_some_and(|it| message.method() == Method::Bye && it.leg.dialog.matches(message));
     if is_its {
         core.refuse(env, server, 200);
-        core.transferor = None;
+        core.change.transferor = None;
     }
     is_its
 }
 
 /// When the transferor's leg must be ended: immediately, if it still exists and no NOTIFY is pending.
 pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
-    (core.transferor.is_some() && !is_notified(core)).then_some(Instant::ORIGIN)
+    (core.change.transferor.is_some() && !is_notified(core)).then_some(Instant::ORIGIN)
 }
 
 fn is_notified(core: &Core) -> bool {
@@ -38,6 +41,6 @@ pub(crate) fn end(core: &mut Core, env: &Env<'_>) {
 
 /// Ends the transferor's leg, even if a NOTIFY is pending.
 pub(crate) fn end_now(core: &mut Core, env: &Env<'_>) {
-    let Some(Transferor { side, leg, credentials }) = core.transferor.take().map(|boxed| *boxed) else { return };
+    let Some(Transferor { side, leg, credentials }) = core.change.transferor.take().map(|boxed| *boxed) else { return };
     core.request_detached(env, (side, leg), (Method::Bye, Purpose::FireAndForget), credentials);
 }

@@ -233,3 +233,93 @@ fn account_departs_from_both_calls_when_it_joins_two_outside_parties() {
         settle(world);
     }
 }
+
+#[test]
+fn remaining_party_is_asked_for_its_codecs_before_the_call_is_transcoded() {
+    for (formats, is_forbidden, codec) in [("9 8", true, Some("PCMA")), ("9", false, Some("G722")), ("9", true, None)] {
+        for is_attended in [false, true] {
+            let mut world = office();
+            let out = format!("name = 'out', no_automatic_transcoding = {is_forbidden},");
+            world.node.view = view(
+                &TABLES
+                    .replace("name = 'out',", &out)
+                    .replace("caller_policy", "plan = 'all', from = ['192.0.2.1', '192.0.2.4'], caller_policy")
+                    .replace("from = ['192.0.2.1'], ", ""),
+            );
+            for (party, formats) in [(CALLER, "9"), (ANN, formats), (CARRIER, "8")] {
+                world.agents[party].script = Script { formats, negotiates: true, ..Script::default() };
+            }
+            dial(&mut world, CALLER, RECEPTION);
+            if is_attended {
+                dial(&mut world, ANN_CALLING, MOBILE);
+            }
+            transfer(&mut world, CALLER, MOBILE, is_attended.then_some(ANN_CALLING));
+            let (summary, case) = (
+                world.node.calls[0].summary(world.now),
+                format!("{formats} {is_forbidden} {is_attended}\n{}", world.trace()),
+            );
+            assert_eq!(
+                world.agents[CALLER].seen.notified.last().map(|it| it.0),
+                Some(codec.map_or(488, |_| 200)),
+                "{case}"
+            );
+            assert!(
+                world.agents[ANN].is_talking() && codec.is_none_or(|it| summary.codec.contains(it)),
+                "{}: {case}",
+                summary.codec
+            );
+            assert!([summary.egress_account, summary.remaining_account].contains(&"acme".into()), "{case}");
+            settle(world);
+        }
+    }
+}
+
+#[test]
+fn phone_without_a_common_codec_picks_up_or_replaces_a_call() {
+    for is_answered in [false, true] {
+        let mut world = office();
+        world.agents[ANN].script.answers.retain(|_| is_answered);
+        world.agents[CALLER].script.negotiates = true;
+        dial(&mut world, CALLER, RECEPTION);
+        let dialog = world.agents[ANN].dialog_id();
+        world.agents[ANN_CALLING].script.headers.push(("Replaces", dialog));
+        world.agents[ANN_CALLING].script.formats = "9";
+        dial(&mut world, ANN_CALLING, "101");
+        assert!([CALLER, ANN_CALLING].iter().all(|it| world.agents[*it].is_talking()), "{}", world.trace());
+        assert!(world.node.calls[0].summary(world.now).codec.contains("G722"));
+        settle(world);
+    }
+}
+
+#[test]
+fn callback_rings_the_device_that_called_before_the_others_of_its_user() {
+    let mut world = office();
+    world.node.policy.users.clear();
+    world.node.policy.contacts = vec![world.agents[ANN].address, world.agents[ANN_CALLING].address];
+    dial(&mut world, ANN_CALLING, "999");
+    world.act(ANN_CALLING, Agent::hang_up);
+    dial(&mut world, CALLER, QUEUE);
+    assert_eq!([ANN, ANN_CALLING].map(|it| world.agents[it].seen.invite.is_some()), [false, true], "{}", world.trace());
+}
+
+#[test]
+fn text_to_the_number_of_a_queue_goes_to_its_destination_for_texts() {
+    let mut world = office();
+    world.node.view = view(&TABLES.replace("'queue:support'", "'queue:support', texts_to = 'user:ann'"));
+    world.act(CALLER, |agent, now| agent.page(now, QUEUE, "hello"));
+    world.run_for(SECOND);
+    assert_eq!([ANN, BOB].map(|it| world.agents[it].seen.requests.len()), [1, 0], "{}", world.trace());
+}
+
+#[test]
+fn video_waits_inactive_in_a_queue_and_reaches_the_agent() {
+    let mut world = office();
+    let media = Some("m=audio 4000 RTP/AVP 8\r\nm=video 4010 RTP/AVP 96\r\na=rtpmap:96 VP8/90000\r\n");
+    [CALLER, BOB].into_iter().for_each(|party| world.agents[party].script.media = media);
+    dial(&mut world, CALLER, QUEUE);
+    let seen = &world.agents[CALLER].seen;
+    let directions = [seen.answer.as_ref().and_then(Message::sdp), seen.sdp.clone()]
+        .map(|sdp| Some(sip::sdp::Session::from_bytes(sdp?).ok()?.live_video()?.1.direction().attribute()));
+    assert_eq!(directions, [Some("inactive"), Some("sendrecv")], "{}", world.trace());
+    settle(world);
+}

@@ -467,7 +467,10 @@ fn expected_emergency_callback_does_not_lift_the_credit_limit_of_a_caller() {
         let mut world = world(&tables("credit_limit = '10'", ""));
         world.node.settings.callbacks.expect(
             world.now.mono,
-            [(call::EmergencyCaller { number: "+19005550100".parse().unwrap(), party: String::new() }, SECOND * 3_600)],
+            [(
+                call::EmergencyCaller { number: "+19005550100".parse().unwrap(), party: String::new(), device: None },
+                SECOND * 3_600,
+            )],
         );
         world.node.policy.credit = Some(Money(credit));
         let mut world = call(world, "9005550100");

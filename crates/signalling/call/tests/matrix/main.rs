@@ -7,6 +7,7 @@ mod actions;
 mod checks;
 mod features;
 mod media;
+mod parties;
 mod scene;
 mod setup;
 mod texts;

@@ -52,6 +52,18 @@ impl Exchange<'_> {
         self.challenger.challenge_request(self.request.bytes(), self.now.wall, algorithm, stale)
     }
 
+    /// The one of several `secrets` with which `credentials` were made. The result must still pass [`Self::verify`].
+    pub fn find_secret<'s>(
+        &self,
+        credentials: &Credentials<'_>,
+        mut secrets: impl Iterator<Item = &'s Ha1>,
+    ) -> Option<&'s Ha1> {
+        let (method, uri) = (self.request.method_text(), self.request.uri());
+        secrets.find(|secret| {
+            self.challenger.verify(self.now.wall, credentials, method, uri, secret, Algorithm::Md5) != Verdict::Wrong
+        })
+    }
+
     /// Verifies credentials. `user` is the name and secret of the user that they name, if it exists. An unknown user
     /// is treated like a wrong password, so that names cannot be enumerated. `least` is the weakest algorithm allowed.
     #[must_use]

@@ -59,10 +59,23 @@ fn bind(aor: &mut Aor, now: Now, uri: &str, expires: u32, cseq: u32) -> Result<A
 }
 
 #[test]
+fn removing_one_device_keeps_the_bindings_of_the_others() {
+    let mut aor = alice();
+    for (grant, uri) in [(5, "sip:desk@192.0.2.7"), (6, "sip:app@192.0.2.8")] {
+        aor.retain_grants(&[4, 5, 6]);
+        aor.register(at(0), &Register { grant, ..request(&[contact(uri)], uri, 1) }, &LIMITS).unwrap();
+    }
+    let mut aor = Aor::wake("sip:alice@example.net", &aor.checkpoint(at(0)).unwrap(), at(0)).unwrap();
+    aor.retain_grants(&[4, 6]);
+    assert_eq!(uris(&aor, at(0)), ["sip:app@192.0.2.8"]);
+}
+
+#[test]
 fn another_secret_ends_what_the_former_one_let_in() {
     let mut aor = alice();
     let by = |grant, cseq, uri: &'static str, aor: &mut Aor| {
         let contacts = [contact(uri)];
+        aor.retain_grants(&[grant]);
         let asked = Register { grant, ..request(&contacts, "call", cseq) };
         aor.register(at(0), &asked, &LIMITS).unwrap();
         uris(aor, at(0))

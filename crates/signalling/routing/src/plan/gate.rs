@@ -2,7 +2,7 @@
 //! screening, authorisation by the payer's sell deck, and its [`Restrictions`]. The planner applies them to each number
 //! that it follows.
 
-pub(super) use super::restrictions::{FRAUD_BLOCK, is_well_known_emergency};
+pub(super) use super::restrictions::FRAUD_BLOCK;
 use super::restrictions::{Request, Restrictions};
 use super::trade::{Buyer, Trade};
 use super::{Answered, Attempt, AttemptDetails, BillTo, Origin, Query, Refusal};
@@ -95,7 +95,7 @@ pub(super) fn authorize(
     };
     match quote {
         Quote::Closed(_) => Err(Refusal::DeniedCalled("price list")),
-        Quote::Unknown if called.kind == Kind::Short && is_well_known_emergency(&called.digits.to_string()) => Ok(()),
+
         Quote::Unknown if account.is_limited() => Err(Refusal::Unpriced),
         Quote::Unknown | Quote::Price(_) => Ok(()),
     }

@@ -121,6 +121,8 @@ struct Planner<'a> {
     hints: Hints<'a>,
     /// The DID's own destination is being planned for an emergency callback that would otherwise be rejected.
     is_calling_back: bool,
+    /// [`View::is_unlisted_emergency`] of the dialled number.
+    is_unlisted_emergency: bool,
     /// The caller's country, if configured.
     country: Option<Country>,
     plan: Plan,
@@ -160,6 +162,7 @@ impl<'a> Planner<'a> {
             caller,
             hints: Hints::default(),
             is_calling_back: false,
+            is_unlisted_emergency: view.is_unlisted_emergency(query.origin, query.called),
             country: view.notation(query.origin).country,
             plan: Plan::default(),
             reached: None,
@@ -200,7 +203,7 @@ impl<'a> Planner<'a> {
             self.reached = E164::dialled(dialled);
             return self.call_back(row);
         }
-        if view.is_suspended(self.query.origin.account()) && !gate::is_well_known_emergency(dialled) {
+        if view.is_suspended(self.query.origin.account()) && !self.is_unlisted_emergency {
             return Err(Refusal::Suspended);
         }
         // A trusted network screens the presentation numbers of its own customers.
@@ -222,7 +225,7 @@ impl<'a> Planner<'a> {
             return Ok(());
         }
         // Calls within an account are exempt from these two, and so is an emergency number that no screen lists.
-        if !gate::is_well_known_emergency(dialled) {
+        if !self.is_unlisted_emergency {
             if shown
                 .into_iter()
                 .chain(self.query.caller.parse::<E164>())
@@ -354,6 +357,9 @@ impl<'a> Planner<'a> {
         }
         self.check_owner(row)?;
         self.authorize_on_net(row)?;
+        if let Some(to) = row.texts_to.as_deref().filter(|_| self.hints.is_direct) {
+            return self.lead_to(row, to, Led { by: Some(row), ..Led::default() });
+        }
         let charged = self.inbound.len();
         let ingress = self.query.origin.trunk().filter(|_| self.chain.is_empty() && !self.is_redirect);
         let inbound = gate::inbound_charges(self.view, ingress, &self.requester().account, row);

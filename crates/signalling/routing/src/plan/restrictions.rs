@@ -26,6 +26,16 @@ pub fn is_well_known_emergency(called: &str) -> bool {
     WELL_KNOWN_EMERGENCY.contains(&called)
 }
 
+impl View {
+    /// Whether `dialled` is an emergency number for this caller even if no screen lists it. Such a call follows the
+    /// plan, but no suspension, blocked caller ID, restriction or missing price stops it.
+    #[must_use]
+    pub fn is_unlisted_emergency(&self, of: Origin<'_>, dialled: &str) -> bool {
+        let is_national = || self.notation(of).country.is_some_and(|country| country.is_emergency(dialled));
+        dialled.len() <= LONGEST_CODE && (is_well_known_emergency(dialled) || is_national())
+    }
+}
+
 /// Whether a short code has the form of a public service: three digits, or Europe's 116 xxx. Decks seldom price them.
 /// Other short codes, such as directory enquiries, can be premium numbers.
 fn is_helpline(called: &Called) -> bool {
@@ -112,7 +122,7 @@ impl<'v> Restrictions<'v> {
         let (digits, country) = (called.digits.to_string(), self.view.notation(self.origin).country);
         let national = country.and_then(|country| digits.strip_prefix(country.code()));
         let mut forms = national.filter(|_| called.kind == Kind::International).into_iter().chain([digits.as_str()]);
-        forms.any(|form| is_well_known_emergency(form) || country.is_some_and(|country| country.is_emergency(form)))
+        forms.any(|form| self.view.is_unlisted_emergency(self.origin, form))
     }
 
     fn check_country(&self, called: &Called) -> Result<(), Denial> {

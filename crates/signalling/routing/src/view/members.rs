@@ -3,6 +3,7 @@
 use super::{View, pool_name};
 use crate::plan::Origin;
 use rustc_hash::FxHashMap;
+use schema::Destination;
 use schema::tables::{Tables, Term};
 use schema::{CowMap, Extension, Name, Trunk, User};
 use std::collections::BTreeSet;
@@ -15,6 +16,8 @@ pub enum ExtensionOwner<'a> {
     User(&'a Name),
     /// A PBX.
     Trunk(&'a Name),
+    /// A queue or conference room.
+    Venue(&'a Destination),
 }
 
 /// A routing plan and a sell deck.
@@ -29,6 +32,8 @@ pub(super) struct Accounts {
     pub(super) members: CowMap<Name, Arc<Members>>,
     /// One pseudo-trunk per account with channel or CPS limits, which holds only those limits.
     pub(super) pools: CowMap<Name, Arc<Trunk>>,
+    /// The extensions of each account's queues and rooms.
+    venues: Arc<FxHashMap<Name, Vec<(Extension, Destination)>>>,
     /// The number of accounts with a SIP domain.
     pub(super) domains: usize,
     /// The accounts that call by each plan and sell deck.
@@ -55,6 +60,13 @@ impl Accounts {
         before.users().differences(after.users(), |_, was, now| {
             stale.extend(was.into_iter().chain(now).filter_map(|user| user.account.as_ref()));
         });
+        if !std::ptr::eq(before.queues(), after.queues()) || !std::ptr::eq(before.rooms(), after.rooms()) {
+            let mut venues = FxHashMap::<_, Vec<_>>::default();
+            for (account, extension, to) in after.venue_extensions() {
+                venues.entry(account.cloned().unwrap_or_default()).or_default().push((extension.clone(), to));
+            }
+            next.venues = Arc::new(venues);
+        }
         let mut customers = stale.clone();
         before.trunks().differences(after.trunks(), |_, was, now| {
             customers.extend(was.into_iter().chain(now).filter_map(|trunk| trunk.account.as_ref()));
@@ -95,6 +107,12 @@ impl Accounts {
             }
         }
         next
+    }
+
+    /// The owner of an extension of `account`.
+    pub(super) fn find(&self, account: &str, dialled: &str) -> Option<ExtensionOwner<'_>> {
+        let venue = self.venues.get(account).into_iter().flatten().find(|(extension, _)| extension.as_str() == dialled);
+        venue.map(|(_, to)| ExtensionOwner::Venue(to)).or_else(|| self.members.get(account)?.find(dialled))
     }
 
     fn products(&self, tables: &Tables, account: &str) -> BTreeSet<Product> {

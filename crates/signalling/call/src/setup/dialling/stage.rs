@@ -85,7 +85,7 @@ impl Failed {
     fn refused(core: &Core, mut outgoing: OutgoingInvite, failure: Failure) -> Box<Self> {
         let (message, attempt) = (outgoing.take_refusal(), outgoing.into_attempt());
         let has_credentials = attempt.egress().is_some_and(|egress| egress.credentials().is_some());
-        let reason = match (failure, core.unfit) {
+        let reason = match (failure, core.setup.unfit) {
             (Failure::Unfit, Some(unfit)) => unfit.reason(),
             (Failure::Response { code: 401 | 407, .. }, _) if !has_credentials => {
                 "challenged but no credentials are configured"
@@ -189,6 +189,7 @@ impl Stage {
             }
             (Self::Acquiring { mut attempt, .. }, Event::EgressAcquired { result: Ok(hops), .. }) => {
                 attempt.hops = hops;
+                crate::setup::emergency::prefer_calling_device(env, &mut attempt);
                 prepare(core, env, attempt)
             }
             (Self::Acquiring { attempt, .. }, Event::EgressAcquired { result: Err(refused), .. }) => {
@@ -319,11 +320,11 @@ fn send(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> Turn {
         }
         Ok(_) => Turn::Pending(Stage::Trying(Box::new(OutgoingInvite::new(core, env, attempt)))),
         Err(Failure::Response { code, .. }) => {
-            let reason = core.unfit.map_or("offer cannot be passed on", Unfit::reason);
+            let reason = core.setup.unfit.map_or("offer cannot be passed on", Unfit::reason);
             abort(core, attempt, Failure::Response { code, q850: Some(0) }, reason, Failover::Never)
         }
         Err(failure) => {
-            let unfit = core.unfit.filter(|unfit| *unfit == Unfit::NoBudget);
+            let unfit = core.setup.unfit.filter(|unfit| *unfit == Unfit::NoBudget);
             abort(core, attempt, failure, unfit.map_or(failure.reject().reason, Unfit::reason), Failover::ByCause)
         }
     }

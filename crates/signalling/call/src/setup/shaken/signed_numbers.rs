@@ -31,7 +31,7 @@ impl Received {
     pub(super) fn of(core: &Core, env: &Env<'_>, caller: &Caller) -> Self {
         // The transaction has the INVITE as it was before the trunk's rules.
         let server = core.tx.servers.iter().find(|server| server.id == caller.server);
-        let invite = server.and_then(|server| server.request.as_deref()).or(core.invite.as_deref());
+        let invite = server.and_then(|server| server.request.as_deref()).or(core.setup.invite.as_deref());
         let dialled = invite.map(|invite| numbers::wanted(env, &caller.source, invite)).unwrap_or_default();
         let to = number_in(invite.and_then(Message::to)).unwrap_or_default();
         let normalised = numbers::called(env, &caller.source, &to).unwrap_or_default();

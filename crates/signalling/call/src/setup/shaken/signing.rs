@@ -112,7 +112,8 @@ impl Leg<'_> {
     fn carry(&self, core: &mut Core, carried: &Passports<'_>) -> Option<Changes> {
         let Sent { orig, dest, .. } = &self.sent;
         let shaken = carried.shaken_for(orig).next()?;
-        let is_callers = core.invite.iter().flat_map(|it| it.values(Name::Identity)).any(|it| it == shaken.identity());
+        let is_callers =
+            core.setup.invite.iter().flat_map(|it| it.values(Name::Identity)).any(|it| it == shaken.identity());
         let newest = carried.diversions_for(orig).chain([shaken]).map(Passport::issued).max();
         let newest = newest.min(Some(self.env.now.wall));
         let mut changes = Changes {

@@ -4,7 +4,9 @@ use super::{Led, Planner};
 use crate::called::{Called, Kind};
 use crate::plan::{Origin, Refusal, gate};
 use crate::view::ExtensionOwner;
+use schema::tables::Term;
 use schema::{Destination, Prefix};
+use schema::{E164, Number, NumberStatus};
 use std::sync::Arc;
 
 impl<'a> Planner<'a> {
@@ -23,6 +25,7 @@ impl<'a> Planner<'a> {
                     None => self.push_user(name, dialled, Led::default())?,
                 }
             }
+            ExtensionOwner::Venue(to) => return self.call_venue(to, dialled),
             // A PBX that does not know one of its own extensions would otherwise loop forever.
             ExtensionOwner::Trunk(name) if self.comes_from(name) => {
                 let why = || "it dialled a number in its own range".to_owned();
@@ -32,6 +35,17 @@ impl<'a> Planner<'a> {
             ExtensionOwner::Trunk(name) => self.push_trunk(name, dialled, None, Prefix::EMPTY, Led::default()),
         }
         Ok(())
+    }
+
+    /// Routes to a queue or room. A queue dials on behalf of one of the account's DIDs, preferably its own.
+    fn call_venue(&mut self, to: &Destination, dialled: &Arc<str>) -> Result<(), Refusal> {
+        let (numbers, account) = (self.view.tables().numbers(), self.query.origin.account());
+        let mut dids =
+            numbers.find(Term::LeadsTo(to)).chain(numbers.find(Term::Account(account.map_or("", |name| name))));
+        let did = dids.find(|row| row.in_service() && gate::owner(self.view, row) == account).map(|row| row.number);
+        let bare = Number::bare(did.unwrap_or_else(E164::unassigned), NumberStatus::Reserved);
+        let row = Arc::new(Number { account: account.cloned(), to: to.clone(), ..bare });
+        self.lead_to(&row, to, Led { by: Some(&row), called: Some(dialled), ..Led::default() })
     }
 
     fn comes_from(&self, name: &str) -> bool {
@@ -45,7 +59,7 @@ impl<'a> Planner<'a> {
             && let Some(country) = self.country
             && self.view.resembles_extension(self.query.origin, dialled)
             && !country.may_be_short_code(dialled)
-            && !gate::is_well_known_emergency(dialled)
+            && !self.is_unlisted_emergency
         {
             let why = || format!("it is no extension, and no short code in {country}; it would need its own route");
             self.note(false, || (format!("number {dialled}"), String::new(), why()));

@@ -144,6 +144,7 @@ impl<'a> Planner<'a> {
         // Blocked prefixes are left to `by_money`, which reports them.
         let unpriced = payer.as_deref().filter(|_| {
             paying.is_some_and(schema::Account::is_limited)
+                && !self.is_unlisted_emergency
                 && gate::authorize(self.view, requester, called, self.hints.ported, self.caller, self.query.at)
                     == Err(Refusal::Unpriced)
         });

@@ -104,7 +104,7 @@ impl<'a> Planner<'a> {
     pub(super) fn is_exempt(&self) -> bool {
         self.plan.emergency
             || self.is_calling_back
-            || gate::is_well_known_emergency(self.query.called)
+            || self.is_unlisted_emergency
             || self.query.origin.trunk().is_some_and(|trunk| trunk.tested().is_some())
     }
 

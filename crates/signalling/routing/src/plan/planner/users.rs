@@ -111,7 +111,7 @@ impl<'a> Planner<'a> {
         let needs_did = matches!(to, Destination::Menu(_) | Destination::Queue(_) | Destination::Plan(_));
         let why = if self.member.is_some() && !is_dialled {
             "it cannot be a member of a group"
-        } else if needs_did && row.user().is_some() && row.number == E164::unassigned() {
+        } else if needs_did && !row.in_service() && row.number == E164::unassigned() {
             "it needs a DID, and the account has none"
         } else {
             return Ok(());

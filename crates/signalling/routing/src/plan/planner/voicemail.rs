@@ -14,7 +14,7 @@ impl<'a> Planner<'a> {
             (Origin::User(user), None) if dialled == Trunk::VOICEMAIL_NUMBER => &user.name,
             (origin, extension) => match self.view.colleague(origin, extension?)? {
                 ExtensionOwner::User(name) => name,
-                ExtensionOwner::Trunk(_) => return None,
+                ExtensionOwner::Trunk(_) | ExtensionOwner::Venue(_) => return None,
             },
         };
         self.view.user(name).filter(|user| user.voicemail.is_some()).map(|user| &user.name)

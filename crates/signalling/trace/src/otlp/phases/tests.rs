@@ -117,6 +117,7 @@ fn each_phase_is_exported_at_its_end_with_its_events() {
 fn a_call_that_comes_from_another_node_has_its_root_here_and_the_answer_there() {
     let summary = |answered: Option<u64>| Summary {
         departed_accounts: Vec::new(),
+        remaining_account: "".into(),
         id: ID,
         state: "connected",
         destination: None,

@@ -1,0 +1,63 @@
+//! Recovers a transfer whose target rejects the offered codecs. The remaining party's last SDP often names only one of
+//! its own, so it is asked for a fresh offer. If that does not help, the call is transcoded.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::pending::{OfferedCodecs, TransferReinvite};
+use crate::dialog::{ack, session_timers};
+use crate::effect::{Effect, MediaSide, Point};
+use crate::identity::source::Source;
+use crate::media::Media;
+use schema::LateOffer;
+use sip::Message;
+
+/// Lets the transfer begin again with more codecs, after `target` has rejected the `offered` media. Returns `false` if
+/// there are none.
+pub(crate) fn widen(core: &mut Core, env: &Env<'_>, offered: Option<&Media>, target: Option<&Source>) -> bool {
+    let Some((stays, codecs)) = core.change.transfer.as_ref().map(|it| (it.by.other(), it.codecs)) else {
+        return false;
+    };
+    let may_transcode = offered.is_some_and(|media| media.could_transcode(stays))
+        && core.may_transcode(env, [core.party(stays).as_ref(), target]);
+    let next = match codecs {
+        OfferedCodecs::Known if can_ask(core, stays) => {
+            core.change.reinvite =
+                Some(TransferReinvite { asks_for_offer: true, ..TransferReinvite::news(stays, env.now.mono) });
+            OfferedCodecs::Refreshed { may_transcode }
+        }
+        OfferedCodecs::Known | OfferedCodecs::Refreshed { .. } if may_transcode => OfferedCodecs::Transcoded,
+        OfferedCodecs::Known | OfferedCodecs::Refreshed { .. } | OfferedCodecs::Transcoded => return false,
+    };
+    core.change.transfer.iter_mut().for_each(|transfer| transfer.codecs = next);
+    core.setup.route = None;
+    true
+}
+
+fn can_ask(core: &Core, side: MediaSide) -> bool {
+    core.change.reinvite.is_none()
+        && core.media.may_have_more_codecs(side)
+        && core.leg(side).is_some_and(|leg| !leg.flow.is_between_calls())
+        && core.trunk_at(side).is_none_or(|trunk| trunk.late_offer != LateOffer::Never)
+}
+
+/// Handles the final `response` to the request for an offer. The ACK keeps the session as it is.
+pub(super) fn on_offer(core: &mut Core, env: &Env<'_>, side: MediaSide, client: u32, response: &Message) {
+    let known = core.media.codec_count(side);
+    core.change.reinvite = None;
+    if response.code().is_some_and(|code| code < 300) {
+        let offer = response.sdp();
+        if offer.as_ref().is_some_and(|offer| core.media.moves(side, offer)) && !core.paths[0].leg(side.other()).gone {
+            core.change.reinvite = Some(TransferReinvite::news(side.other(), env.now.mono));
+        }
+        let answer = offer
+            .and_then(|it| core.media.answer_unchanged(&mut core.out, side, &it).or_else(|| core.media.last(side)));
+        ack::acknowledge(core, env, client, 0, &answer.unwrap_or_default());
+        session_timers::refreshed(core, env, (0, side), response);
+        core.out.push_back(Effect::Checkpoint(Point::C4));
+    }
+    if let Some(transfer) = core.change.transfer.as_mut().filter(|_| core.media.codec_count(side) <= known)
+        && transfer.codecs == (OfferedCodecs::Refreshed { may_transcode: true })
+    {
+        transfer.codecs = OfferedCodecs::Transcoded;
+    }
+}
