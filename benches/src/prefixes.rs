@@ -81,13 +81,26 @@ fn percentiles(what: &str, numbers: &[String], look: &dyn Fn(&str)) -> f64 {
 fn rows(prefixes: &[Prefix]) -> Vec<Vec<u8>> {
     let trunks: Vec<std::sync::Arc<[RouteTrunk]>> = (0..20)
         .map(|at| {
-            let item =
-                |at: usize| RouteTrunk { trunk: format!("t{at}").into(), priority: None, weight: 100, hairpin: false };
+            let item = |at: usize| RouteTrunk {
+                percent: None,
+                trunk: format!("t{at}").into(),
+                priority: None,
+                weight: 100,
+                hairpin: false,
+            };
             vec![item(at % 20), item((at + 1) % 20)].into()
         })
         .collect();
     let row = |at: usize, prefix: Prefix| {
-        Row::Route(Route { plan: "world".into(), prefix, trunks: trunks[at % 20].clone(), hours: None, origin: None })
+        Row::Route(Route {
+            order: None,
+            policy: None,
+            plan: "world".into(),
+            prefix,
+            trunks: trunks[at % 20].clone(),
+            hours: None,
+            origin: None,
+        })
     };
     prefixes.iter().enumerate().map(|(at, prefix)| postcard::to_allocvec(&row(at, *prefix)).expect("a row")).collect()
 }
@@ -102,6 +115,7 @@ fn load(stored: &[Vec<u8>]) -> Tables {
     }
     tables.put(Row::Plan(
         PlanHead {
+            policy: None,
             name: "world".into(),
             external_id: None,
             order: Order::Priority,

@@ -17,7 +17,7 @@ loss_percent,takeovers,ingress_call_id,egress_call_id,buy_billed_seconds,buy_cur
 sell_prefix,buy_prefix,attestation,payer,other_charges,sell_destination,buy_destination,called_e164,direction,\
 origin_class,payer_role,sell_increments,buy_increments,sell_connect_fee,buy_connect_fee,ingress_user,egress_user,\
 headers,origid,verstat,x5u,lookups,caller_name,emergency,emergency_location,recording,sell_deck,buy_deck,sell_terms,buy_terms,linked_calls,identity,\
-silent_side,silent_ms,audio_fault,audio_diagnosis,audio_legs,did,did_account,caller_shown,corrects,corrected_duration_ms";
+silent_side,silent_ms,audio_fault,audio_diagnosis,audio_legs,did,did_account,caller_shown,corrects,corrected_duration_ms,ingress_address,egress_address";
 
 #[test]
 fn an_operator_sees_a_call_and_ends_it() {

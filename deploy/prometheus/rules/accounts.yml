@@ -8,6 +8,13 @@ groups:
   - name: tandem-accounts
     interval: 1m
     rules:
+      - alert: FalseAnswers
+        expr: max by (trunk) (max_over_time(tandem_routes_demoted{reason="false_answers"}[30m])) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "Trunk {{ $labels.trunk }} gives false answers, and is demoted"
+          description: The console's page Vendors lists the destinations, and the calls for a claim.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#falseanswers"
       - alert: FraudSuspected
         expr: |
           max by (account) (tandem_fraud_incidents{action="alert"})

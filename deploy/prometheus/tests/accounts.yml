@@ -95,3 +95,14 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="NewAccountSpendsMuch",account="stolen",alertstate="firing",severity="page"}', value: 1}
       - {expr: ALERTS, eval_time: 10m, exp_samples: []}
+
+  - name: a vendor that fakes answers, and one that only fails
+    interval: 5m
+    input_series:
+      - {series: 'tandem_routes_demoted{trunk="alpha",reason="false_answers",node="fra-1",site="fra"}', values: 2x3}
+      - {series: 'tandem_routes_demoted{trunk="beta",reason="failing",node="fra-1",site="fra"}', values: 1x3}
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 10m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="FalseAnswers",trunk="alpha",alertstate="firing",severity="ticket"}', value: 1}

@@ -133,7 +133,7 @@ impl Evidence<'_> {
 
     /// Describes `value` if it is above `threshold` times the account's tolerance.
     fn over(&self, unit: &str, value: u64, threshold: u64) -> Option<String> {
-        let tolerance = self.account.fraud.as_ref().map_or(1, |fraud| fraud.tolerance);
+        let tolerance = self.account.fraud_tolerance();
         let threshold = threshold.saturating_mul(u64::from(tolerance));
         (value > threshold).then(|| format!("{value} {unit}, threshold {threshold}"))
     }

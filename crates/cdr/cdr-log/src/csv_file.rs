@@ -228,6 +228,8 @@ impl Line {
         self.text(&row.extension.caller_shown);
         // Only a correction has `corrects` and `corrected_duration_ms`.
         self.columns.extend(["", ""]);
+        self.some(call::record::address::unpack(&row.extension.ingress_address));
+        self.some(call::record::address::unpack(&row.extension.egress_address));
     }
 
     /// Appends the columns from `sell_destination` to `buy_connect_fee`.

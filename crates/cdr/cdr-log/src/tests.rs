@@ -107,7 +107,7 @@ fn columns_are_the_documented_ones_and_text_is_quoted() {
         called_e164,direction,origin_class,payer_role,sell_increments,buy_increments,sell_connect_fee,buy_connect_fee,\
         ingress_user,egress_user,headers,origid,verstat,x5u,lookups,caller_name,emergency,emergency_location,recording,\
         sell_deck,buy_deck,sell_terms,buy_terms,linked_calls,identity,\
-        silent_side,silent_ms,audio_fault,audio_diagnosis,audio_legs,did,did_account,caller_shown,corrects,corrected_duration_ms\n";
+        silent_side,silent_ms,audio_fault,audio_diagnosis,audio_legs,did,did_account,caller_shown,corrects,corrected_duration_ms,ingress_address,egress_address\n";
     assert!(text.starts_with(documented), "{text}");
     let rows = all(dir.path());
     assert_eq!(

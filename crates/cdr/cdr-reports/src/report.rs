@@ -5,8 +5,11 @@ use crate::figures::{Figures, Side};
 use crate::range::{Range, Times};
 use cdr::{Dimension, Error, Filter, Group, Key, Measures, Outcome, Period, Store, TotalsQuery};
 use primitives::clock::Wall;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The most CDRs that a report by SIP code reads.
+const MAX_SCANNED: usize = 5_000_000;
 /// The most rows in a report.
 pub const MAX_ROWS: usize = 50_000;
 
@@ -37,6 +40,8 @@ pub struct Request {
     pub by: Vec<Dimension>,
     /// The period to group by.
     pub period: Option<Period>,
+    /// Also groups by the SIP status code. The store has no sums for that, so every CDR is read.
+    pub by_sip_code: bool,
     /// The IANA time zone of the range and the periods.
     pub timezone: String,
     /// The accounts whose rows use another time zone, with that zone. Requires grouping by payer.
@@ -105,11 +110,16 @@ impl Request {
         let (side, mut rows) = (self.side(), Vec::new());
         for zone in self.account_zones.values().chain([&self.timezone]).collect::<BTreeSet<_>>() {
             let range = self.times.resolve(zone, now)?;
-            for ((start, key), sums) in self.groups(store, zone, &range, now)? {
+            for ((start, key, sip_code), sums) in self.groups(store, zone, &range, now)? {
                 let figures = Figures { side, sums };
                 if self.is_listed(&key, &figures) {
                     let period = self.period.zip(start).and_then(|(period, start)| range.label(period, start));
-                    rows.push(Row { period, search: self.search(&range, start, &key), key, figures });
+                    rows.push(Row {
+                        period,
+                        search: Filter { sip_code, ..self.search(&range, start, &key) },
+                        key,
+                        figures,
+                    });
                 }
             }
             if rows.len() > MAX_ROWS {
@@ -144,7 +154,9 @@ impl Request {
         let mut groups = Groups::new();
         let is_in_zone = |account: &str| self.account_zones.get(account).unwrap_or(&self.timezone) == zone;
         let refunds = refunds(store, &query, self.bundle_credits.iter().filter(|credit| is_in_zone(&credit.account)))?;
-        for Group { start, mut key, measures } in store.totals(&query)?.groups.into_iter().chain(refunds) {
+        for (sip_code, Group { start, mut key, measures }) in
+            self.totals(store, &query, range)?.into_iter().chain(refunds.into_iter().map(|group| (None, group)))
+        {
             if !is_in_zone(&key.payer) {
                 continue;
             }
@@ -160,17 +172,48 @@ impl Request {
                     key.ingress_trunk.clear();
                 }
             }
-            *groups.entry((start, key)).or_default() += measures;
+            *groups.entry((start, key, sip_code)).or_default() += measures;
         }
         if !self.always_listed.is_empty() {
             let begun = |period| range.starts(period).take_while(|start| *start <= now).take(MAX_ROWS + 1);
             let starts = self.period.map_or_else(|| vec![None], |period| begun(period).map(Some).collect());
             let keys = self.always_listed.iter().filter(|key| is_in_zone(&key.payer));
-            for group in keys.flat_map(|key| starts.iter().map(move |start| (*start, key.clone()))).take(MAX_ROWS + 1) {
+            for group in
+                keys.flat_map(|key| starts.iter().map(move |start| (*start, key.clone(), None))).take(MAX_ROWS + 1)
+            {
                 groups.entry(group).or_default();
             }
         }
         Ok(groups)
+    }
+
+    /// The groups of `query`, each with its SIP code if the report has that.
+    fn totals(
+        &self,
+        store: &dyn Store,
+        query: &TotalsQuery,
+        range: &Range,
+    ) -> Result<Vec<(Option<u16>, Group)>, Error> {
+        if !self.by_sip_code {
+            return Ok(store.totals(query)?.groups.into_iter().map(|group| (None, group)).collect());
+        }
+        let ungrouped = Self { only: self.only.clone(), ..Self::default() };
+        let (mut groupers, mut scanned) = (BTreeMap::new(), 0);
+        cdr::scan(store, Filter { outcome: None, ..ungrouped.search(range, None, &Key::default()) }, |row| {
+            scanned += 1;
+            if scanned > MAX_SCANNED {
+                return Err(Error::Invalid(format!("more than {MAX_SCANNED} CDRs; shorten the range or add a filter")));
+            }
+            let grouper = match groupers.entry(row.get(cdr::Column::SipCode).parse().ok()) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(cdr::Grouper::new(query)?),
+            };
+            cdr::Fact::of(row).iter().try_for_each(|fact| grouper.add(row.ended(), &fact.key, fact.measures))
+        })?;
+        Ok(groupers
+            .into_iter()
+            .flat_map(|(code, it)| it.finish().groups.into_iter().map(move |group| (code, group)))
+            .collect())
     }
 
     fn is_listed(&self, key: &Key, figures: &Figures) -> bool {
@@ -216,4 +259,4 @@ impl Request {
     }
 }
 
-type Groups = BTreeMap<(Option<Wall>, Key), Measures>;
+type Groups = BTreeMap<(Option<Wall>, Key, Option<u16>), Measures>;

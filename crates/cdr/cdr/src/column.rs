@@ -254,6 +254,10 @@ columns! {
     Corrects "corrects" Text,
     /// In a correction, the true duration of that row's leg in milliseconds.
     CorrectedDurationMs "corrected_duration_ms" Integer,
+    /// The IP address and port from which the INVITE came. Empty for the leg of a transfer.
+    IngressAddress "ingress_address" Text,
+    /// The IP address and port of the gateway or phone to which the attempt was last sent.
+    EgressAddress "egress_address" Text,
 }
 
 impl Column {

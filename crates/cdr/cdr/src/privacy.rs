@@ -65,6 +65,8 @@ fn replace(
 ) -> Cdr {
     // A user agent may put its number or address into the Call-ID.
     let mut changes = vec![(Column::IngressCallId, String::new()), (Column::EgressCallId, String::new())];
+    // The address of a phone identifies its user.
+    changes.extend([Column::IngressAddress, Column::EgressAddress].map(|column| (column, String::new())));
     // A recorded header may hold the number or name of either party, and a signature holds both numbers.
     changes.extend([Column::Headers, Column::Identity].map(|column| (column, String::new())));
     let sides = [(caller, &CALLER[..], Column::IngressUser), (called, &CALLED[..], Column::EgressUser)];

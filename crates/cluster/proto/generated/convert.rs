@@ -221,7 +221,7 @@ macro_rules! convert {
 ($type:ty, TrunkTraffic) => { $crate::convert_fields!($type, TrunkTraffic, active attempts answered failed rang pdd_ms_sum heard mos_milli_sum); };
 ($type:ty, Gateway) => { $crate::convert_fields!($type, Gateway, address state sites); };
 ($type:ty, GatewaySite) => { $crate::convert_fields!($type, GatewaySite, site state why); };
-($type:ty, TrunkMessage) => { $crate::convert_fields!($type, TrunkMessage, trunk request reply service_route quality version); };
+($type:ty, TrunkMessage) => { $crate::convert_fields!($type, TrunkMessage, trunk request reply service_route quality routes version); };
 ($type:ty, QuotaRequest) => { $crate::convert_fields!($type, QuotaRequest, term node incarnation sequence round held used started last_start need stock); };
 ($type:ty, QuotaReply) => { $crate::convert_fields!($type, QuotaReply, term leader incarnation notice); };
 ($type:ty, QuotaTerm) => { $crate::convert_fields!($type, QuotaTerm, epoch incarnation); };
@@ -238,6 +238,9 @@ macro_rules! convert {
 ($type:ty, ProbePeers) => { $crate::convert_fields!($type, ProbePeers, peers); };
 ($type:ty, ProbedPeer) => { $crate::convert_fields!($type, ProbedPeer, address transport); };
 ($type:ty, KeepDrained) => { $crate::convert_fields!($type, KeepDrained, ); };
+($type:ty, RouteReport) => { $crate::convert_fields!($type, RouteReport, observations notices); };
+($type:ty, RouteObservation) => { $crate::convert_fields!($type, RouteObservation, trunk destination number customer is_answered pdd_ms talk_ms answer_ms ringing_ms); };
+($type:ty, AttemptNotice) => { $crate::convert_fields!($type, AttemptNotice, attempt stage numbers customer trunk is_suspected); };
 ($type:ty, VisitMessage) => { $crate::convert_fields!($type, VisitMessage, report verdict query audio); };
 ($type:ty, VisitReport) => { $crate::convert_fields!($type, VisitReport, call attempt venue caller elapsed_ms is_admitted round agents has_wrong_pin is_moderator is_muted is_mixed has_left action); };
 ($type:ty, VisitVerdict) => { $crate::convert_fields!($type, VisitVerdict, call attempt round is_admitted agents is_mixed is_muted refusal); };

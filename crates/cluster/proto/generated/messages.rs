@@ -3814,7 +3814,7 @@ pub struct TrunkMessage {
     /// For `reply`: the sender's version of the cluster state.
     #[prost(uint64, tag = "6")]
     pub version: u64,
-    #[prost(oneof = "trunk_message::Content", tags = "2, 3, 4, 5")]
+    #[prost(oneof = "trunk_message::Content", tags = "2, 3, 4, 5, 7")]
     pub content: ::core::option::Option<trunk_message::Content>,
 }
 /// Nested message and enum types in `TrunkMessage`.
@@ -3829,6 +3829,8 @@ pub mod trunk_message {
         ServiceRoute(super::ServiceRoute),
         #[prost(message, tag = "5")]
         Quality(super::QualityReport),
+        #[prost(message, tag = "7")]
+        Routes(super::RouteReport),
     }
 }
 /// A node's message to the leader of a trunk's limits, stating how many channels and CPS tokens the node holds and how
@@ -4093,6 +4095,57 @@ pub struct ProbedPeer {
 /// An operator has drained the recipient, so it stays drained when its uplink returns.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeepDrained {}
+/// What has happened to a node's attempts to vendors since its last report. Since protocol 21.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RouteReport {
+    #[prost(message, repeated, tag = "1")]
+    pub observations: ::prost::alloc::vec::Vec<RouteObservation>,
+    #[prost(message, repeated, tag = "2")]
+    pub notices: ::prost::alloc::vec::Vec<AttemptNotice>,
+}
+/// A result for route health.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RouteObservation {
+    #[prost(string, tag = "1")]
+    pub trunk: ::prost::alloc::string::String,
+    /// Packed digits.
+    #[prost(fixed64, tag = "2")]
+    pub destination: u64,
+    #[prost(fixed64, tag = "3")]
+    pub number: u64,
+    /// A hash of the calling account or trunk.
+    #[prost(fixed64, tag = "4")]
+    pub customer: u64,
+    #[prost(bool, tag = "5")]
+    pub is_answered: bool,
+    #[prost(uint32, optional, tag = "6")]
+    pub pdd_ms: ::core::option::Option<u32>,
+    /// Set for the end of an answered call, together with the next two.
+    #[prost(uint32, optional, tag = "7")]
+    pub talk_ms: ::core::option::Option<u32>,
+    #[prost(uint32, tag = "8")]
+    pub answer_ms: u32,
+    #[prost(uint32, tag = "9")]
+    pub ringing_ms: u32,
+}
+/// The progress of an attempt, for loop detection. All identifiers are hashes.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AttemptNotice {
+    #[prost(fixed64, tag = "1")]
+    pub attempt: u64,
+    #[prost(enumeration = "AttemptStage", tag = "2")]
+    pub stage: i32,
+    /// The remaining fields are set when the attempt is sent.
+    #[prost(fixed64, tag = "3")]
+    pub numbers: u64,
+    #[prost(fixed64, tag = "4")]
+    pub customer: u64,
+    #[prost(fixed64, tag = "5")]
+    pub trunk: u64,
+    /// The attempt's call may itself have come back from a vendor.
+    #[prost(bool, tag = "6")]
+    pub is_suspected: bool,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum QuotaRefusal {
@@ -4125,6 +4178,35 @@ impl QuotaRefusal {
             "QUOTA_REFUSAL_RATE" => Some(Self::Rate),
             "QUOTA_REFUSAL_LEADER" => Some(Self::Leader),
             "QUOTA_REFUSAL_CROWDED" => Some(Self::Crowded),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum AttemptStage {
+    Sent = 0,
+    Ringing = 1,
+    Completed = 2,
+}
+impl AttemptStage {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Sent => "ATTEMPT_STAGE_SENT",
+            Self::Ringing => "ATTEMPT_STAGE_RINGING",
+            Self::Completed => "ATTEMPT_STAGE_COMPLETED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ATTEMPT_STAGE_SENT" => Some(Self::Sent),
+            "ATTEMPT_STAGE_RINGING" => Some(Self::Ringing),
+            "ATTEMPT_STAGE_COMPLETED" => Some(Self::Completed),
             _ => None,
         }
     }

@@ -36,6 +36,7 @@ mod reconciliation;
 mod recordings;
 mod rejections;
 mod reports;
+mod route_health;
 mod rows;
 mod tables;
 mod test_call;
@@ -97,6 +98,7 @@ pub use reconciliation::{ReconcileQuery, Reconciliation, ReconciliationDifferenc
 pub use recordings::{Recording, RecordingChange, RecordingGap};
 pub use rejections::{RejectedSource, Rejections};
 pub use reports::{Report, ReportQuery, ReportRow};
+pub use route_health::{FalseAnswer, FalseAnswers, FalseAnswersQuery, RouteHealth, RouteHealthList, RouteHealthQuery};
 pub use rows::{CHANGES_MAX, Changed, ChangedRow, Changes, Entries, RowAction, RowChange};
 pub use test_call::{EchoTest, EchoTests, GatewayTest, TestCheck, TestVerdict};
 pub use test_call::{IncomingAudio, OutgoingAudio, TestAudio, TestCall, TestCallReport};

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReportQuery {
-    /// What to group by, separated by commas: `account`, `ingress_trunk`, `vendor`, `trunk`, `destination`, and one of
+    /// What to group by, separated by commas: `account`, `ingress_trunk`, `vendor`, `trunk`, `destination`, for
+    /// traffic `sip_code`, and one of
     /// `hour`, `day` and `month`. Incoming calls are grouped by `did`, `user` and a period, and channels
     /// only by a period.
     pub by: Option<String>,
@@ -84,6 +85,8 @@ row! {
     trunk: String,
     /// The destination name.
     destination: String,
+    /// The final SIP status code.
+    sip_code: u16,
     /// The currency of the amounts.
     currency: String,
     /// The number of calls or attempts; see the report's `counts`.

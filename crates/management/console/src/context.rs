@@ -114,6 +114,11 @@ impl Cx {
         self.tables().view()
     }
 
+    /// Whether every node can store an account's `kind`, which came with `pass_headers`.
+    pub(crate) fn supports_account_kinds(&self) -> bool {
+        !schema::Withheld::from(&self.tables().cluster()).has("pass_headers")
+    }
+
     pub(crate) fn imports(&self) -> &Imports {
         &self.app.options.imports
     }

@@ -17,6 +17,7 @@ mod summary;
 mod trouble;
 mod troubles;
 mod trunks;
+mod vendors;
 mod watched;
 mod words;
 
@@ -29,6 +30,9 @@ pub(crate) fn pages() -> Vec<Page> {
     vec![
         Page::get("/", overview::page).scope(Scope::Records).menu(Menu::Monitor, "Overview", icon::HOME),
         Page::get("/quality", quality::page).scope(Scope::Records).menu(Menu::Monitor, "Quality", icon::CHART),
+        Page::get("/vendors", vendors::page).scope(Scope::Records).menu(Menu::Monitor, "Vendors", icon::TAG),
+        Page::post("/vendors", vendors::steer),
+        Page::get("/vendors/{name}/false-answers", vendors::false_answers).scope(Scope::Records),
         Page::get("/quality/{kind}", quality::subject).scope(Scope::Records),
         Page::get("/calls", calls::search).scope(Scope::Records).menu(Menu::Monitor, "Calls", icon::PHONE),
         Page::get("/calls/{id}", call::page).scope(Scope::Records),

@@ -46,6 +46,7 @@ mod rates;
 pub mod reconciliation;
 pub mod recordings;
 pub mod reports;
+pub mod route_health;
 pub mod rows;
 pub mod sample;
 mod schedules;
@@ -57,6 +58,7 @@ pub mod tokens;
 mod vendors;
 pub mod visible;
 pub mod voicemail;
+mod volumes;
 pub mod workbook;
 
 pub use admission::Admission;

@@ -290,6 +290,7 @@ impl ControlPlane for Control {
         };
         all.extend(self.events().lags().into_iter().map(lag));
         all.extend(crate::balances::samples(&self.parts.tables));
+        all.extend(crate::route_health::samples(&self.parts.trunks.quality));
         all.extend(crate::incidents::samples(&self.parts.tables));
         all.extend(crate::schedules::sample(&self.parts.tables));
         all.extend(crate::mail::samples(&self.parts.tables));

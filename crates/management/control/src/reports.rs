@@ -24,7 +24,7 @@ const WAIT: Duration = Duration::from_secs(10);
 /// How far the store may be behind before a result says so.
 const LAG_MS: u64 = 60_000;
 
-static SLOTS: LazyLock<Slots> = LazyLock::new(|| Slots::new(JOBS, JOBS, JOBS / 2));
+pub(crate) static SLOTS: LazyLock<Slots> = LazyLock::new(|| Slots::new(JOBS, JOBS, JOBS / 2));
 
 const PERIODS: [(&str, Period); 3] = [("hour", Period::Hour), ("day", Period::Day), ("month", Period::Month)];
 
@@ -225,8 +225,11 @@ fn request(
     }
     let ReportQuery { by, since, until, timezone: zone, account, ingress_trunk, vendor, trunk, destination } = query;
     let account = principal.account_filter(account)?;
-    let (by, period) = grouping(by.as_deref().unwrap_or_default(), dimensions(principal.account.is_some()))?;
-    let mut request = Request { kind, times: times(since, until, now), by, period, ..Request::default() };
+    let known = dimensions(principal.account.is_some()).iter().map(|(name, dimension)| (*name, Some(*dimension)));
+    let known = Vec::from_iter(known.chain((kind == Sums::Traffic).then_some(("sip_code", None))));
+    let (by, period) = grouping(by.as_deref().unwrap_or_default(), &known)?;
+    let (by_sip_code, by) = (by.contains(&None), by.into_iter().flatten().collect());
+    let mut request = Request { kind, times: times(since, until, now), by, by_sip_code, period, ..Request::default() };
     if zone.is_none() && account.is_none() && request.by.contains(&Dimension::Payer) {
         let zones = tables.accounts().values().filter_map(|it| Some((&it.name, it.timezone.as_deref()?)));
         request.account_zones = zones.map(|(name, zone)| (name.to_string(), zone.to_owned())).collect();
@@ -286,7 +289,12 @@ fn columns(request: &Request) -> Vec<String> {
         }
         Sums::Availability => &["attempts", "failures", "availability", "ner", "pdd_ms", "downtime_seconds", "outages"],
     };
-    period.chain(request.dimensions().into_iter().map(name)).chain(figures.iter().copied()).map(Into::into).collect()
+    period
+        .chain(request.dimensions().into_iter().map(name))
+        .chain(request.by_sip_code.then_some("sip_code"))
+        .chain(figures.iter().copied())
+        .map(Into::into)
+        .collect()
 }
 
 fn row(request: &Request, Row { period, key, figures: sums, search }: Row) -> ReportRow {
@@ -299,6 +307,7 @@ fn row(request: &Request, Row { period, key, figures: sums, search }: Row) -> Re
         trunk: value(if is_customer { Dimension::IngressTrunk } else { Dimension::EgressTrunk }),
         destination: value(Dimension::Destination),
         currency: value(Dimension::Currency),
+        sip_code: search.sip_code,
         search: Some(parameters(search)),
         ..dated(figures(request.kind, &sums), request.period, period)
     }
@@ -365,6 +374,7 @@ fn parameters(filter: Filter) -> BTreeMap<String, String> {
         ("vendor", filter.vendor),
         ("egress_trunk", filter.egress_trunk),
         ("destination", filter.destination),
+        ("sip_code", filter.sip_code.map(|code| code.to_string())),
         ("outcome", outcome.map(str::to_owned)),
     ];
     all.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()

@@ -141,6 +141,12 @@ pub const MEANINGS: &[(&str, &str, &str, &str)] = &[
         "account",
         "Remaining credit under `vendor_credit_limit`; absent if that is not set",
     ),
+    (
+        "tandem_routes_demoted",
+        "gauge",
+        "trunk, reason",
+        "Destinations for which the trunk is demoted, as `failing` or for `false_answers`",
+    ),
     ("tandem_account_charged_total", "counter", "account", "Total amount charged to the account for calls"),
     (
         "tandem_account_unbilled",

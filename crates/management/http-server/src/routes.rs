@@ -29,6 +29,7 @@ mod recordings;
 mod reference;
 mod rejections;
 mod reports;
+mod route_health;
 mod rows;
 mod tables;
 mod tokens;
@@ -97,6 +98,7 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     routes.extend(imports::routes());
     routes.extend(decks::routes());
     routes.extend(reports::routes());
+    routes.extend(route_health::routes());
     routes.extend(cluster::routes());
     routes.extend(enrolment::routes());
     routes.extend(tokens::routes());

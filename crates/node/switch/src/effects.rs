@@ -247,6 +247,7 @@ impl CallEffects {
     pub(crate) fn account(&self, (slot, trace): (&CallSlot, &mut CallTrace), now: Now, record: &Record) {
         self.traces.recorded(trace, now, record);
         self.trunks.measure(record);
+        self.trunks.observe_route(now.wall, record);
         self.trunks.outages.observe(now.wall, record);
         if let Record::Open(row) = record {
             self.feed.report(|| row.is_final.then(|| Report::Answered(row.clone())));

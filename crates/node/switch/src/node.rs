@@ -348,6 +348,7 @@ fn settle(calls: &Calls) {
         test_calls: Arc::clone(&calls.contexts.test_calls),
         stir: Arc::clone(&calls.effects.repositories.service),
         quality: Arc::clone(&calls.effects.trunks.quality),
+        loops: Arc::clone(&calls.effects.trunks.loops),
         key_secret: Some(KeySecret::new(random::with(|random| random.random()))),
         clear_keys: media.clear_keys,
         engine_budget: Arc::clone(media.relay.budget()),

@@ -12,6 +12,7 @@ mod outages;
 mod probe;
 pub(crate) mod reach;
 mod registrant;
+mod route_reports;
 mod service_route;
 mod share;
 mod standby;
@@ -106,6 +107,8 @@ pub struct Trunks {
     prober: Prober,
     /// Trunk quality statistics, aggregated over all nodes.
     pub quality: Arc<Quality>,
+    pub(crate) loops: Arc<::call::Loops>,
+    unsent_observations: parking_lot::Mutex<Vec<routing::health::Observation>>,
     last_report: measuring::LastReport,
     /// How the calls of each customer have ended their setup.
     pub customers: Customers,
@@ -166,6 +169,8 @@ impl Trunks {
             kept,
             prober: Prober { clients, resolver },
             quality: Arc::default(),
+            loops: Arc::default(),
+            unsent_observations: Default::default(),
             last_report: measuring::LastReport::default(),
             customers: Customers::default(),
             outages: Outages::default(),

@@ -9,6 +9,7 @@ mod records;
 mod scene;
 mod signals;
 mod stage;
+mod vendors;
 mod view;
 
 use clap::Args;
@@ -85,7 +86,8 @@ fn show(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         stage.ingress(),
         visible.as_millis()
     ));
-    let held = arguments.console || report(&perform(&mut stage, network, arguments.calls, visible)?);
+    let held = arguments.console
+        || report(&perform(&mut stage, network, arguments.calls, visible)?, vendors::show(&mut stage, network)?);
     if !arguments.exit {
         business::configure(&stage.client(), network)?;
         let _traffic = business::traffic(network, &stage.ingresses())?;
@@ -100,7 +102,7 @@ fn show(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 }
 
 /// Prints the results, and returns whether all checks have passed.
-fn report(facts: &Facts) -> bool {
+fn report(facts: &Facts, routing: Promise) -> bool {
     print_line(&format!(
         "{} restarted with its data and rejoined the cluster after {:.1} s",
         facts.death.node,
@@ -109,7 +111,7 @@ fn report(facts: &Facts) -> bool {
     summary(&facts.usual).iter().for_each(|line| print_line(line));
     promises::timings(facts).iter().for_each(|line| print_line(line));
     print_line("");
-    let promises = promises::of(facts);
+    let promises = Vec::from_iter(promises::of(facts).into_iter().chain([routing]));
     promises.iter().for_each(|promise| print_line(&shown(promise)));
     let held = promises.iter().all(|promise| promise.held);
     print_line(if held {

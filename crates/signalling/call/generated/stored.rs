@@ -55,6 +55,11 @@ pub struct CdrExtension {
     /// All CSV values of a correction or an imported row, which has amounts but no tariffs.
     #[prost(string, repeated, tag = "410")]
     pub columns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The octets of an IP address, and two of the port.
+    #[prost(bytes = "vec", tag = "411")]
+    pub ingress_address: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bytes = "vec", tag = "412")]
+    pub egress_address: ::prost::alloc::vec::Vec<u8>,
 }
 /// A SIP header that a trunk's `record` rule copied for the CDR.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -448,6 +453,11 @@ pub struct CheckpointExtension {
     /// The owner of the called DID when the call was routed.
     #[prost(string, tag = "410")]
     pub did_account: ::prost::alloc::string::String,
+    /// As `egress_address` in the CDRs of the two legs.
+    #[prost(bytes = "vec", tag = "580")]
+    pub callee_address: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bytes = "vec", tag = "581")]
+    pub other_address: ::prost::alloc::vec::Vec<u8>,
 }
 /// The parts of one open CDR's `rating::Deal` that its fixed-order encoding leaves out.
 #[derive(Clone, PartialEq, ::prost::Message)]

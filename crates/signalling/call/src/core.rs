@@ -29,6 +29,7 @@ pub(crate) mod siprec;
 pub(crate) mod transactions;
 pub(crate) mod trunk_rules;
 pub(crate) mod visit;
+mod wholesale;
 
 pub(crate) use request::Request;
 
@@ -279,7 +280,7 @@ impl Core {
         self.media.set_stream(&mut self.out, None);
         crate::effect::SIDES.into_iter().for_each(|side| self.media.ask_mailbox(&mut self.out, side, None));
         self.media.leave_bridge(&mut self.out);
-        self.media = Media::default();
+        self.media = self.media.emptied();
     }
 
     /// Frees all state of an ended call except its transactions, which answer retransmissions. At 1,000 CPS there are
@@ -330,7 +331,9 @@ impl Core {
     /// An empty reason `phrase` selects the default.
     pub(crate) fn reply_as(&mut self, server: u32, code: u16, phrase: &[u8], tag: &str) -> Option<Builder> {
         let request = self.tx.server(server)?.request.as_ref()?;
-        let phrase = std::str::from_utf8(phrase).ok().filter(|phrase| !phrase.is_empty());
+        // A peer's phrase may name it. That of a blocked call is prescribed (ATIS-1000099).
+        let is_shown = |phrase: &&str| !self.media.hides_peers || phrase.eq_ignore_ascii_case("Network Blocked");
+        let phrase = std::str::from_utf8(phrase).ok().filter(|phrase| !phrase.is_empty()).filter(is_shown);
         if tag.is_empty() && code > 100 && request.to_tag().is_none() {
             // The tag routes the ACK back to this call.
             let caller = self.caller.as_ref().filter(|caller| caller.server == server);

@@ -113,6 +113,9 @@ pub(crate) struct Media {
     /// The call was taken over, and this node's relay has not yet been configured with a negotiated session.
     #[serde(skip)]
     resumes: bool,
+    /// A party belongs to a carrier, so that neither may learn the other from SDP or SIP.
+    #[serde(skip)]
+    pub(crate) hides_peers: bool,
     /// How legs A and B use preconditions; `None` if they pass end to end. A takeover reads it from the SDP.
     #[serde(skip)]
     pub(crate) preconditions: Option<[Preconditions; 2]>,
@@ -132,6 +135,11 @@ fn compact(body: &Bytes) -> Bytes {
 impl Media {
     pub(crate) fn new(seeds: [u64; 2]) -> Self {
         Self { legs: seeds.map(LegMedia::new), ..Self::default() }
+    }
+
+    /// The media of a call that has ended.
+    pub(crate) fn emptied(&self) -> Self {
+        Self { hides_peers: self.hides_peers, ..Self::default() }
     }
 
     /// Sets the relay ports.
@@ -311,7 +319,7 @@ impl Media {
 
     /// Rewrites one side's answer for the side that made `offer`.
     fn write_answer(&mut self, to: MediaSide, offer: &Session, answer: &Session) -> Result<Bytes, Error> {
-        let plan = Rewrite { offer: Some(offer), ..Rewrite::default() };
+        let plan = Rewrite { offer: Some(offer), is_anonymous: self.hides_peers, ..Rewrite::default() };
         let mut keyed = self.key_answer(to, offer, answer);
         let is_received = self.offer.as_ref().is_some_and(|open| open.from == to && open.is_received);
         let received = self.security.as_ref().filter(|_| is_received).and_then(|security| security.received.as_deref());
@@ -368,7 +376,8 @@ impl Media {
         let session = with_preconditions.as_ref().unwrap_or(session);
         let keyed = self.key_offer(to, session)?;
         let local = &mut self.legs[to.index()].local;
-        let plan = Rewrite { codecs: codecs.as_deref(), direction, ..Rewrite::default() };
+        let plan =
+            Rewrite { codecs: codecs.as_deref(), direction, is_anonymous: self.hides_peers, ..Rewrite::default() };
         let former = local.last().filter(|last| media_count(last) > session.media_count()).cloned();
         match former.map(Session::from_bytes) {
             Some(Ok(former)) => write(local, &self.ports, to, &following(session.clone(), &former), &plan, &keyed),

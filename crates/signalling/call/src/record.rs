@@ -1,5 +1,6 @@
 //! Call detail records (CDRs): one row per attempt, and exactly one row per call with `is_final`.
 
+pub mod address;
 mod destination;
 mod extension;
 mod findings;

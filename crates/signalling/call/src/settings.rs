@@ -86,6 +86,8 @@ pub struct Settings {
     pub max_redirects: u32,
     /// Recent call quality per trunk, aggregated over all nodes.
     pub quality: Arc<Quality>,
+    /// The cluster's unanswered attempts to carriers.
+    pub loops: Arc<crate::loops::Loops>,
     /// The CPU budget of this node's media engine. While it is spent, new attempts are not transcoded.
     pub engine_budget: Arc<transcoder::Budget>,
     /// The test calls that this node is placing.
@@ -139,6 +141,7 @@ impl Default for Settings {
             max_attempts: 12,
             max_redirects: 5,
             quality: Arc::default(),
+            loops: Arc::default(),
             engine_budget: Arc::default(),
             test_calls: Arc::default(),
             stir: Arc::default(),

@@ -32,7 +32,8 @@ impl CallerId {
     }
 
     /// The digits that decide sell prices and routes. Withholding the number or forging From does not change them.
-    pub(crate) const fn network(self) -> Prefix {
+    #[must_use]
+    pub const fn network(self) -> Prefix {
         self.network
     }
 

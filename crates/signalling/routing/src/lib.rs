@@ -6,10 +6,12 @@
 mod called;
 mod caller_id;
 mod exhausted;
+pub mod health;
 pub mod index;
 pub mod plan;
 pub mod quality;
 pub mod view;
+pub mod volumes;
 
 pub use caller_id::CallerId;
 pub use exhausted::ExhaustedVendors;

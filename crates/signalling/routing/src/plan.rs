@@ -65,6 +65,15 @@ impl<'a> Origin<'a> {
         }
     }
 
+    /// The customer whose traffic its calls count as.
+    #[must_use]
+    pub fn customer(self) -> crate::health::CustomerId {
+        crate::health::CustomerId::new(
+            self.account().map_or("", |name| name),
+            self.trunk().map_or("", |trunk| &trunk.name),
+        )
+    }
+
     /// The allowed codecs in order of preference; empty if all are.
     #[must_use]
     pub fn codecs(self) -> &'a [String] {
@@ -179,6 +188,7 @@ impl Plan {
             caller: CallerId::default(),
             ported: None,
             member: None,
+            max_attempts: None,
         });
         Self { attempts: [attempt].into_iter().collect(), ..Self::default() }
     }
@@ -337,6 +347,8 @@ pub struct AttemptDetails {
     pub ported: Option<Ported>,
     /// The member of a ring group that this attempt calls.
     pub member: Option<Arc<Member>>,
+    /// The route's limit on attempts. It is not checkpointed.
+    pub max_attempts: Option<u32>,
 }
 
 /// One member of a ring group. Its attempts are consecutive, and are alternatives to each other.
@@ -510,6 +522,9 @@ pub enum Refusal {
     /// No prefix of the plan matches, or the matching route has no usable trunk.
     #[error("no route to the called number")]
     NoRoute,
+    /// A route matches, but its trunks are skipped for this reason.
+    #[error("{0}")]
+    NoTrunk(&'static str),
     /// The origin has no plan, and the number is not ours.
     #[error("no plan for calls from here")]
     NoPlan,
@@ -558,7 +573,7 @@ impl Refusal {
     #[must_use]
     pub const fn sip_code(&self) -> u16 {
         match self {
-            Self::NoRoute | Self::NoPlan | Self::UnknownNumber => 404,
+            Self::NoRoute | Self::NoTrunk(_) | Self::NoPlan | Self::UnknownNumber => 404,
             Self::DeniedCaller { has_redress: true, .. } => 603,
             Self::DeniedCalled(_) | Self::DeniedCaller { .. } | Self::Unpriced | Self::Suspended => 403,
             Self::InvalidNumber => 484,
@@ -572,7 +587,7 @@ impl Refusal {
     #[must_use]
     pub const fn q850(&self) -> u8 {
         match self {
-            Self::NoRoute | Self::NoPlan => 3,
+            Self::NoRoute | Self::NoTrunk(_) | Self::NoPlan => 3,
             Self::UnknownNumber => 1,
             Self::DeniedCalled(_) | Self::DeniedCaller { .. } | Self::Unpriced | Self::Suspended => 21,
             Self::InvalidNumber => 28,

@@ -90,6 +90,10 @@ pub struct Quality {
     nodes: RwLock<FxHashMap<u64, Counts>>,
     /// The vendors that routes skip for lack of credit.
     pub exhausted: crate::ExhaustedVendors,
+    /// The health of each trunk and destination.
+    pub health: std::sync::Arc<crate::health::Health>,
+    /// This month's minutes per trunk.
+    pub volumes: std::sync::Arc<crate::volumes::Volumes>,
 }
 
 /// One node's statistics of finished attempts, by trunk, prefix and time bucket.
@@ -216,7 +220,12 @@ impl Quality {
             counts.swept += ms / BUCKET_MS;
             counts.by.values_mut().flatten().for_each(|(bucket, _)| *bucket += ms / BUCKET_MS);
         }
-        Self { nodes: RwLock::new(nodes), exhausted: self.exhausted.clone() }
+        Self {
+            nodes: RwLock::new(nodes),
+            exhausted: self.exhausted.clone(),
+            health: self.health.clone(),
+            volumes: self.volumes.clone(),
+        }
     }
 
     /// Counts an attempt that this node has finished, by its [`destination`].

@@ -32,7 +32,7 @@ use schema::digits::{E164, Prefix};
 use schema::notation::Notation;
 use schema::row::{Kind, Row, RowKey};
 use schema::tables::{DeckRows, Tables};
-use schema::{Account, Emergency, Name, Order, Ported, Price, RoutingNumber, Trunk, User};
+use schema::{Account, Emergency, Name, Ported, Price, RoutingNumber, Trunk, User};
 use smallvec::SmallVec;
 use sources::Sources;
 use std::net::IpAddr;
@@ -54,6 +54,8 @@ pub struct View {
     classes: Arc<Classes>,
     /// Whether any plan routes by quality.
     by_quality: bool,
+    /// Whether any plan needs the health of its routes.
+    by_health: bool,
     /// Whether any DID is a block.
     has_did_blocks: bool,
     trunks: Arc<TrunkIndex>,
@@ -111,7 +113,8 @@ impl View {
             classes: Arc::new(Classes::build(tables)),
             has_closed: tables.decks().values().any(|deck| deck.has_closed()),
             has_qualifiers: tables.decks().values().any(|deck| deck.is_qualified()),
-            by_quality: tables.plans().values().any(|plan| plan.head().order == Order::Quality),
+            by_quality: false,
+            by_health: false,
             trunks: Arc::new(TrunkIndex::build(tables)),
             accounts: Accounts::default().updated(&Tables::default(), tables),
             suspended: suspended(tables),
@@ -120,6 +123,7 @@ impl View {
             blocks: Arc::default(),
             replayed_at: None,
         }
+        .with_measurements()
     }
 
     /// Builds a view incrementally from `previous`. Untouched indexes are reused, so a trunk change does not rebuild a
@@ -142,7 +146,8 @@ impl View {
             market: previous.market.renew(tables, touched.kinds.contains(&Kind::Trunk)),
             has_closed: tables.decks().values().any(|deck| deck.has_closed()),
             has_qualifiers: tables.decks().values().any(|deck| deck.is_qualified()),
-            by_quality: tables.plans().values().any(|plan| plan.head().order == Order::Quality),
+            by_quality: false,
+            by_health: false,
             trunks: touched.keep(Kind::Trunk, &previous.trunks, || TrunkIndex::build(tables)),
             accounts: previous.accounts.updated(&previous.tables, tables),
             suspended: suspended(tables),
@@ -151,6 +156,34 @@ impl View {
             blocks: Arc::clone(&previous.blocks),
             replayed_at: None,
         }
+        .with_measurements()
+    }
+
+    fn with_measurements(self) -> Self {
+        let by_quality = self.plans.values().any(|plan| plan.has_quality);
+        Self { by_quality, by_health: by_quality || self.plans.values().any(|plan| plan.has_health), ..self }
+    }
+
+    /// Whether any plan needs the health of its routes; otherwise it is not measured.
+    #[must_use]
+    pub const fn goes_by_health(&self) -> bool {
+        self.by_health
+    }
+
+    /// The trunks and the policy of each plan's routes for `number`.
+    pub fn routes_to(&self, number: Prefix) -> impl Iterator<Item = (&[schema::RouteTrunk], schema::RoutePolicy)> {
+        self.plans.values().flat_map(move |plan| {
+            plan.matches(number)
+                .take(1)
+                .flat_map(|(_, routes)| routes)
+                .map(|route| (&*route.trunks, plan.policy_of(route)))
+        })
+    }
+
+    /// Whether a trunk or SIP user belongs to a wholesale partner.
+    #[must_use]
+    pub fn is_carrier(&self, party: Origin<'_>) -> bool {
+        !self.accounts.carriers.is_empty() && party.account().is_some_and(|name| self.accounts.carriers.contains(name))
     }
 
     /// The time that selects time bands and opening hours for a call that is routed at `at`.

@@ -100,6 +100,16 @@ impl Failure {
         }
     }
 
+    /// Whether a response says nothing about the callee or the number, so that another vendor may complete the call.
+    #[must_use]
+    pub fn is_vendor_refusal(self, rang: bool) -> bool {
+        let Self::Response { code, q850 } = self else { return false };
+        let is_of_callee = |code| {
+            matches!(code, ..400 | 404 | 410 | 433 | 484..=487 | 600 | 603 | 604 | 607 | 608) || (rang && code == 403)
+        };
+        !is_of_callee(code) && meant(code, q850, rang).is_some_and(|meant| !is_of_callee(meant))
+    }
+
     /// Whether the callee was unreachable or did not answer, which triggers a DID's `on_failure`. Busy and declined
     /// calls count as reached.
     #[must_use]

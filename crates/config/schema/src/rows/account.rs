@@ -81,6 +81,16 @@ impl fmt::Debug for Currency {
 
 serde_by_text!(Currency, "a currency of three letters");
 
+words! {
+    /// What kind of partner an account is.
+    AccountKind {
+        /// A company with its own phones or PBX.
+        Business = "business",
+        /// A wholesale customer or vendor.
+        Carrier = "carrier",
+    }
+}
+
 table! {
     /// An account represents a customer, a vendor, or a company that is both.
     #[section(heading = "`[[account]]`", order = &[
@@ -228,10 +238,37 @@ table! {
         /// The most SMS segments that the account may send to carriers per day, cluster-wide.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         daily_messages: Option<u32> = COUNT.optional().unset("200").since(20),
+        /// `carrier` chooses the [defaults for a wholesale partner](../routing/wholesale.md#carrier-accounts). Unset
+        /// means `business`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        kind: Option<AccountKind> = keyword().optional().since(21).provider_only(),
+        /// Further SIP headers that pass in the account's calls with a `carrier`, such as `["X-Campaign"]`.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pass_headers: Vec<Name> = NAME.set().at_most(32, "pass fewer headers").since(21).provider_only(),
     }
 }
 
 impl Account {
+    /// Whether it is a wholesale partner.
+    #[must_use]
+    pub fn is_carrier(&self) -> bool {
+        self.kind == Some(AccountKind::Carrier)
+    }
+
+    /// The factor for the thresholds of the fraud detectors. A carrier's follows its channels, unless one is set.
+    #[must_use]
+    pub fn fraud_tolerance(&self) -> u32 {
+        /// The channels of an office for which the thresholds are made, and of a carrier without a limit.
+        const OFFICE_CHANNELS: u32 = 4;
+        const UNLIMITED_CHANNELS: u32 = 120;
+        match self.fraud.as_ref().map_or(1, |fraud| fraud.tolerance) {
+            1 if self.is_carrier() => {
+                if self.channels == 0 { UNLIMITED_CHANNELS } else { self.channels }.div_ceil(OFFICE_CHANNELS)
+            }
+            written => written,
+        }
+    }
+
     /// The requests per second of an account without `api_rate`.
     pub const API_RATE: u32 = 50;
     /// The SMS segments per day of an account without `daily_messages`.

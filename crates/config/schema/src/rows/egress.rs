@@ -59,6 +59,9 @@ table! {
         /// Header, number and response rules for calls to this trunk.
         #[serde(default)]
         rules: Rules = trunk_rules().since(12).provider_only(),
+        /// The trunk's volume terms and manual overrides.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        steering: Option<Box<super::Steering>> = flattened().if_any_set(),
     }
 }
 

@@ -1,9 +1,11 @@
 //! `[[plan]]` and `[[plan.route]]`: routing by prefix.
 
+use super::RoutePolicy;
 use super::{Name, words};
 use crate::column::field::Field;
 use crate::column::fields::Fields;
 use crate::column::syntax::{FLAG, HOURS, NAME, PER_MINUTE, PREFIX, Syntax, TEXT, keyword, name_of, range, seconds};
+use crate::column::table::flattened;
 use crate::column::table::{implied, table, tables};
 use crate::column::value::{Read, Value, money, one_prefix, problem, text};
 use crate::country::code_of;
@@ -59,6 +61,9 @@ table! {
         /// A call of this duration must earn the `margin` too; see [Short calls](#short-calls).
         #[serde(default)]
         short_call_seconds: Option<u32> = seconds(1..=179).optional().since(10),
+        /// What the plan requires of its trunks.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        policy: Option<Box<RoutePolicy>> = flattened().if_any_set(),
     }
 }
 
@@ -86,6 +91,12 @@ table! {
         /// use the prefix's route without `origin`, or else a shorter prefix.
         #[serde(default)]
         origin: Option<Name> = name_of("zone").optional().label(r#"name of a zone, or `"invalid"`"#).since(10),
+        /// Replaces the plan's `order` for this route.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        order: Option<Order> = keyword().optional().since(21),
+        /// What the route requires of its trunks.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        policy: Option<Box<RoutePolicy>> = flattened().if_any_set(),
     }
 }
 
@@ -105,6 +116,9 @@ table! {
         /// need it. If the ingress account has a `sell_deck`, this also allows that account's other trunks that have a
         /// `buy_deck`.
         hairpin: bool = FLAG.or(false),
+        /// The percentage of the route's calls that try this trunk first, whatever the `order`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        percent: Option<u16> = range(1..=100).optional().since(21),
     }
 }
 
@@ -130,6 +144,10 @@ fn check_plan(row: &PlanHead, fields: &Fields<'_, '_>) {
 fn check_route(Route { trunks, .. }: &Route, fields: &Fields<'_, '_>) {
     if fields.is_empty_list("trunks") {
         fields.wrong("trunks", "the route's list of trunks is empty", "name at least one trunk");
+    }
+    let total: u32 = trunks.iter().filter_map(|item| item.percent).map(u32::from).sum();
+    if total > 100 {
+        fields.wrong("trunks", &format!("the trunks' `percent` adds up to {total}"), "share at most 100");
     }
     let mut seen = BTreeSet::new();
     if let Some(item) = trunks.iter().find(|&item| !seen.insert(&item.trunk)) {

@@ -231,6 +231,12 @@ table! {
 }
 
 impl Trunk {
+    /// Its volume terms and manual overrides, if it has any.
+    #[must_use]
+    pub fn steering(&self) -> Option<&super::Steering> {
+        self.egress.as_ref()?.steering.as_deref()
+    }
+
     /// Whether the peer is in our trust domain (RFC 3325 §2.3), and so receives withheld caller IDs.
     #[must_use]
     pub fn is_trusted(&self) -> bool {

@@ -17,6 +17,10 @@ pub struct Opening {
     pub trunks: Arc<[RouteTrunk]>,
     /// The callers' zone; `None` covers all callers that the prefix's other entries do not.
     pub origin: Option<Name>,
+    /// The route's own order.
+    pub order: Option<crate::rows::Order>,
+    /// The route's own policy.
+    pub policy: Option<Box<crate::rows::RoutePolicy>>,
 }
 
 /// The hours and origin that identify a route among those of its prefix.
@@ -92,8 +96,8 @@ impl PlanRows {
     }
 
     fn as_route(&self, prefix: Prefix, opening: &Opening) -> Route {
-        let Opening { hours, trunks, origin } = opening.clone();
-        Route { plan: self.head.name.clone(), prefix, trunks, hours, origin }
+        let Opening { hours, trunks, origin, order, policy } = opening.clone();
+        Route { plan: self.head.name.clone(), prefix, trunks, hours, origin, order, policy }
     }
 
     pub(super) fn set_head(&mut self, head: Arc<PlanHead>) {
@@ -101,7 +105,13 @@ impl PlanRows {
     }
 
     pub(super) fn put(&mut self, route: Route) {
-        let opening = Opening { hours: route.hours, trunks: route.trunks, origin: route.origin };
+        let opening = Opening {
+            hours: route.hours,
+            trunks: route.trunks,
+            origin: route.origin,
+            order: route.order,
+            policy: route.policy,
+        };
         let mut openings = self.others(route.prefix, opening.variant());
         openings.push(opening);
         self.set(route.prefix, openings);

@@ -132,6 +132,8 @@ fn account() -> impl Strategy<Value = Row> {
         let currency = "EUR".parse().expect("it reads");
         let (channels, cps, numbering) = (u32::from(prepaid), 0, plan.as_ref().map(|_| numbering()));
         let row = Account {
+            kind: None,
+            pass_headers: Vec::new(),
             approve_addresses: prepaid,
             location: None,
             external_id: prepaid.then(|| "crm \"7\"".into()),
@@ -221,11 +223,11 @@ fn trunk() -> impl Strategy<Value = Row> {
 
 fn route() -> impl Strategy<Value = Row> {
     let item = (name(), maybe(0..3u16), 0..200u16, any::<bool>())
-        .prop_map(|(trunk, priority, weight, hairpin)| RouteTrunk { trunk, priority, weight, hairpin });
+        .prop_map(|(trunk, priority, weight, hairpin)| RouteTrunk { percent: None, trunk, priority, weight, hairpin });
     let hours = maybe(prop::sample::select(vec!["Mon-Fri 08:00-18:00 Europe/Berlin", "Sat 22:00-02:00 UTC"]));
     (name(), prefix(), item, hours, maybe(name())).prop_map(|(plan, prefix, item, hours, origin)| {
         let hours = hours.map(|text| text.parse().expect("it reads"));
-        Row::Route(Route { plan, prefix, trunks: vec![item].into(), hours, origin })
+        Row::Route(Route { order: None, policy: None, plan, prefix, trunks: vec![item].into(), hours, origin })
     })
 }
 
@@ -265,6 +267,7 @@ fn plan() -> impl Strategy<Value = Row> {
         let margin_percent = cost.then(|| rust_decimal::Decimal::new(75, 1));
         Row::Plan(
             PlanHead {
+                policy: None,
                 name,
                 external_id: None,
                 order,

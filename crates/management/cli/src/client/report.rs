@@ -23,7 +23,7 @@ pub(crate) struct Arguments {
     /// The report: traffic, spend, profit, availability, outages, incoming or channels.
     #[arg(value_name = "KIND", hide_possible_values = true)]
     kind: Kind,
-    /// Group by a list of: account, ingress_trunk, vendor, trunk, destination, did, user, hour, day or month.
+    /// Group by a list of: account, ingress_trunk, vendor, trunk, destination, sip_code, did, user, hour, day or month.
     #[arg(long, value_name = "LIST")]
     by: Vec<String>,
     /// Count calls that ended at or after this time: 2026-01, 2026-01-31, 2026-01-31T12:00 or 7d. By default one day.
@@ -61,7 +61,7 @@ pub(crate) struct Arguments {
     pub reach: ClientArgs,
 }
 
-const COLUMNS: [text_table::Column; 39] = [
+const COLUMNS: [text_table::Column; 40] = [
     ("HOUR", "hour"),
     ("DAY", "day"),
     ("MONTH", "month"),
@@ -70,6 +70,7 @@ const COLUMNS: [text_table::Column; 39] = [
     ("VENDOR", "vendor"),
     ("TRUNK", "trunk"),
     ("DESTINATION", "destination"),
+    ("SIP", "sip_code"),
     ("CURRENCY", "currency"),
     ("ATTEMPTS", "attempts"),
     ("ANSWERED", "answered"),

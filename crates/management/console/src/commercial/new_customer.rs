@@ -45,6 +45,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
         (ui::fieldset("Prices and invoices", html! {
             (prices.choice(FREE, "None: calls are free").required()
                 .value(setup::standard_prices(tables).map_or("", |deck| &*deck.head.name)))
+            (Field::select(&cx, "kind", "Kind", [("business", "Business with phones or a PBX"), ("carrier", "Wholesale carrier")]))
             (Field::select(&cx, "billing", "Billing", billing))
             (Field::text(&cx, "limit", "Credit limit or opening balance")
                 .hint("Required for postpaid, such as 100. Calls stop when it is used up."))
@@ -166,6 +167,7 @@ fn account(cx: &Cx, name: &str) -> Result<Value, Problem> {
     Ok(json!({
         "name": name,
         "currency": currency,
+        "kind": cx.value("kind").filter(|_| cx.supports_account_kinds()),
         "billing": billing,
         (if billing == "prepaid" { "balance" } else { "credit_limit" }): limit,
         "daily_spend_limit": amount(cx, "daily_spend_limit", "daily limit", currency)?,

@@ -10,7 +10,7 @@ const OMITTED: [&str; 8] = ["device", "logo", "ha1", "ha1_sha256", "import", "au
 const USUAL: &[(Kind, &str)] = &[
     (
         Kind::Account,
-        "name currency billing credit_limit daily_spend_limit channels sell_deck plan numbering.country timezone email",
+        "name kind currency billing credit_limit daily_spend_limit channels sell_deck plan numbering.country timezone email",
     ),
     (
         Kind::Trunk,
@@ -31,7 +31,7 @@ const USUAL: &[(Kind, &str)] = &[
     ),
     (Kind::Deck, "name currency base"),
     (Kind::Rate, "prefix destination rate connect_fee initial next from"),
-    (Kind::Plan, "name order margin"),
+    (Kind::Plan, "name order margin health"),
     (Kind::Route, "prefix trunks"),
 ];
 const FIRST_FEW: usize = 8;

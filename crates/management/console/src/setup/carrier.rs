@@ -165,7 +165,7 @@ pub(super) async fn create(cx: Cx) -> Reply {
     let (view, name) = (cx.view(), cx.required("name")?);
     let row = json!({ "name": name, "currency": cx.required("currency")? });
     let change = Change::new(format!("Add carrier {name}"))
-        .create(Kind::Account, None, row.clone())
+        .create(Kind::Account, None, json!({ "name": name, "currency": row["currency"], "kind": cx.supports_account_kinds().then_some("carrier") }))
         .create(Kind::Deck, None, row)
         .create(Kind::Trunk, None, trunk(&cx, view.tables(), name)?);
     let mut change = routed(&cx, view.tables(), name, change);

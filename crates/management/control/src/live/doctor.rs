@@ -48,6 +48,7 @@ impl Control {
         findings.extend(differences(&nodes));
         // The author of a change is warned, but a customer or a program may have made it.
         let view = self.parts.tables.view();
+        findings.extend(wholesale(&view, crate::plane::ControlPlane::cdr_store(self).is_some()));
         for (name, why) in blocking(move || view.tables().failing_schedules()).await {
             let what = format!("schedule {name} would fail: {why}");
             findings.push(Warning.finding("schedules", what, "change or cancel the schedule"));
@@ -105,6 +106,35 @@ fn missing_ffmpeg(tables: &schema::Tables) -> Option<Finding> {
     let is_used = || !tables.announcements().is_empty() || tables.accounts().values().any(may_upload);
     let what = "the node accepts announcements only as WAV files, not as MP3, M4A, Ogg or FLAC";
     (!audio_file::has_ffmpeg() && is_used()).then(|| Notice.finding("codecs", what, "install ffmpeg"))
+}
+
+/// Accounts that look like carriers but have no `kind`, and volume terms that cannot work.
+fn wholesale(view: &routing::View, has_history: bool) -> Vec<Finding> {
+    /// Few offices have this many channels.
+    const CARRIER_CHANNELS: u32 = 100;
+    let carriers = view.trunks().filter_map(|trunk| {
+        let account = view.account(trunk.account.as_ref()?).filter(|account| account.kind.is_none())?;
+        let sells = trunk.egress.as_ref().is_some_and(|egress| egress.buy_deck.is_some());
+        (sells || account.channels.max(trunk.channels) >= CARRIER_CHANNELS).then_some(&*account.name)
+    });
+    let carriers = Vec::from_iter(std::collections::BTreeSet::from_iter(carriers));
+    let kind = (!carriers.is_empty()).then(|| {
+        let what = format!(
+            "accounts that look like carriers have no `kind` ({}): {}",
+            carriers.len(),
+            carriers[..carriers.len().min(5)].join(", ")
+        );
+        Notice.finding(
+            "accounts",
+            what,
+            "set `kind` to `carrier` for wholesale failover, hidden peers and loop detection, or to `business`",
+        )
+    });
+    let uncounted = crate::volumes::counted_trunks(view).next().filter(|_| !has_history).map(|trunk| {
+        let what = format!("the commitment or cap of trunk {} has no effect without the CDR history", trunk.name);
+        Warning.finding("accounts", what, "turn the CDR history on")
+    });
+    kind.into_iter().chain(uncounted).collect()
 }
 
 fn missing_codecs(view: &routing::View) -> Vec<Finding> {

@@ -98,6 +98,10 @@ impl Services {
                 let control: &Control = &control;
                 mail::sender::run(&control.parts.tables, &|message| control.voicemail_audio(message)).await;
             }),
+            Service::new("vendor_volumes", Arc::clone(control), |control| async move {
+                let control: &Control = &control;
+                crate::volumes::watch(control, &control.parts.tables).await;
+            }),
             Service::new("vendor_credit", parts(), |parts| async move {
                 vendors::watch(&parts.tables, &parts.trunks.quality.exhausted).await;
             }),

@@ -323,6 +323,10 @@ impl Trunks {
                 );
                 true
             }
+            Some(Message::Routes(report)) => {
+                self.receive_routes(report);
+                true
+            }
             Some(Message::Quality { node, counts }) => {
                 self.quality.hear(node, counts);
                 true

@@ -51,6 +51,7 @@ impl Actor for Supervisor {
     async fn handle(&self, myself: ActorRef<Follow>, _: Follow, state: &mut State) -> Result<(), ActorProcessingErr> {
         myself.send_after(supervise::until_tick(FOLLOW), || Follow::Look);
         state.trunks.share_quality();
+        state.trunks.share_routes();
         state.follow(&myself)
     }
 

@@ -53,6 +53,8 @@ pub(super) enum Message {
         /// The node's trunk quality counts for the last few minutes.
         counts: Vec<Count>,
     },
+    #[serde(skip)]
+    Routes(proto::RouteReport),
 }
 
 impl Message {
@@ -79,6 +81,7 @@ impl Wire for Message {
                 let server = server.map(|server| server.to_string());
                 message(&trunk, Content::ServiceRoute(ServiceRoute { route, server, node, listener, contact }))
             }
+            Self::Routes(report) => message("", Content::Routes(report)),
             Self::Quality { node, counts } => {
                 message("", Content::Quality(QualityReport { node, counts: counts.into_wire() }))
             }
@@ -97,6 +100,7 @@ impl Wire for Message {
                 server: server.and_then(|server| server.parse().ok()),
                 source: listener.and_then(|listener| Some((node, listener.parse().ok()?))),
             },
+            Content::Routes(report) => Self::Routes(report),
             Content::Quality(QualityReport { node, counts }) => {
                 Self::Quality { node, counts: Convert::from_wire(counts)? }
             }

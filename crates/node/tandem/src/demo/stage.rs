@@ -135,8 +135,13 @@ impl Stage {
     /// Fails if the node rejects them, or another does not receive them.
     pub(super) fn apply_tables(&mut self) -> anyhow::Result<Duration> {
         let tables = self.topology.tables.as_ref().context("the topology has no tables")?;
-        let file = json!({ "name": format!("cluster/{}", tables.file), "text": tables.text });
-        let body = json!({ "files": [file], "comment": "First tables", "who": "demo" });
+        let (name, text) = (format!("cluster/{}", tables.file), tables.text.clone());
+        self.apply(&name, &text, "First tables")
+    }
+
+    /// Applies a file of tables, and returns how long it took to reach all sites.
+    pub(super) fn apply(&mut self, name: &str, text: &str, comment: &str) -> anyhow::Result<Duration> {
+        let body = json!({ "files": [{ "name": name, "text": text }], "comment": comment, "who": "demo" });
         let asked = Instant::now();
         let applied = self.client().send("PUT", "tables?dry_run=false&prune=false", &body)?;
         let revision = applied.get("revision").and_then(serde_json::Value::as_u64).unwrap_or(0);

@@ -88,7 +88,11 @@ impl Core {
         let transcodes = self.needs_transcoding(new, callers_offer.as_deref())
             && self.may_transcode(env, [other.as_ref(), new.source.as_ref()]);
         let unanswered = self.caller.as_deref().filter(|_| self.setup.invite.is_some());
+        self.media.hides_peers |=
+            !is_emergency && other.iter().chain(&new.source).any(|it| env.view.is_carrier(it.origin()));
+        let hides_peers = self.media.hides_peers;
         let media = handover.unwrap_or(&mut self.media);
+        media.hides_peers = hides_peers;
         let parties = [other.as_ref(), new.source.as_ref()];
         // Codec lists do not restrict emergency calls.
         media.allow(if is_emergency { [None, None] } else { codecs_between(by_side(side, parties)) });

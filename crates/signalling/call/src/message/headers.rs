@@ -52,6 +52,50 @@ const OTHERS: [(&str, Treatment); 21] = [
     ("Target-Dialog", Treatment::Ours),
 ];
 
+/// The headers that pass between a carrier and another party: those that calls need, and that do not name the sender.
+/// Single letters are compact forms.
+const TRANSIT: [&str; 34] = [
+    "Accept",
+    "Alert-Info",
+    "Allow-Events",
+    "Content-Disposition",
+    "Content-Encoding",
+    "Content-ID",
+    "Date",
+    "Diversion",
+    "Event",
+    "Expires",
+    "History-Info",
+    "Identity",
+    "Info-Package",
+    "MIME-Version",
+    "P-Early-Media",
+    "Priority",
+    "Recv-Info",
+    "Refer-Sub",
+    "Refer-To",
+    "Referred-By",
+    "Resource-Priority",
+    "Retry-After",
+    "Session-ID",
+    "Subscription-State",
+    "User-to-User",
+    "Attestation-Info",
+    "P-Attestation-Indicator",
+    "Origination-Id",
+    "b",
+    "e",
+    "o",
+    "r",
+    "u",
+    "y",
+];
+
+/// Whether the header with this name passes in a call with a carrier.
+pub(crate) fn is_transit(text: &[u8]) -> bool {
+    TRANSIT.iter().any(|known| known.as_bytes().eq_ignore_ascii_case(text))
+}
+
 /// Classifies a header. `text` is its name as received.
 #[allow(clippy::wildcard_enum_match_arm, reason = "headers pass unless they are listed")]
 pub(crate) fn treatment(name: Name, text: &[u8]) -> Treatment {

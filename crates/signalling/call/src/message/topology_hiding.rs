@@ -1,6 +1,7 @@
 //! Forwards headers between legs. Enforces privacy and the caller ID policy, and hides each network's hosts from the
 //! other (RFC 3323 §5, RFC 3325 §5). Everything else passes byte for byte.
 
+use super::headers::is_transit;
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::caller::Caller;
@@ -53,6 +54,8 @@ pub(crate) struct TopologyHiding<'a> {
     refer_to: Option<String>,
     /// Further headers that are not forwarded.
     omitted: &'static [&'static str],
+    /// Set in a call with a carrier: the `pass_headers` of both parties, which extend the allow-list.
+    allowed: Option<[&'a [schema::Name]; 2]>,
 }
 
 impl<'a> TopologyHiding<'a> {
@@ -77,6 +80,8 @@ impl<'a> TopologyHiding<'a> {
             secrets: secrets.filter_map(|number| identifying_digits(&number)).collect(),
             is_signed,
             is_emergency: caller.emergency,
+            allowed: (!caller.emergency && [&caller.source, callee].iter().any(|it| env.view.is_carrier(it.origin())))
+                .then(|| [&caller.source, callee].map(|party| pass_headers(env, Some(party)))),
             converts_history: callee.trunk().is_some_and(|trunk| !trunk.forwarding_headers.is_empty())
                 && invite.method() == Method::Invite,
             refer_to: None,
@@ -118,6 +123,10 @@ impl<'a> TopologyHiding<'a> {
             is_signed: trusted || !hidden,
             is_emergency: caller.is_some_and(|caller| caller.emergency),
             converts_history: false,
+            allowed: core
+                .media
+                .hides_peers
+                .then(|| [receiver, party(core, to.other())].map(|party| pass_headers(env, party.as_ref()))),
             refer_to: None,
             omitted: &[],
         }
@@ -138,6 +147,15 @@ impl<'a> TopologyHiding<'a> {
         for field in message.fields() {
             let (name, value) = (message.field_name(field), message.field_value(field));
             if self.omitted.iter().any(|omitted| name.eq_ignore_ascii_case(omitted.as_bytes())) {
+                continue;
+            }
+            if self.withholds(message, field.name, name) {
+                // Its text may name the sender.
+                message
+                    .q850()
+                    .filter(|_| field.name == Name::Reason && value.starts_with(b"Q.850"))
+                    .into_iter()
+                    .for_each(|cause| builder.add(Name::Reason, format_args!("Q.850;cause={cause}")));
                 continue;
             }
             if let Some(target) = self.refer_to.as_ref().filter(|_| field.name == Name::ReferTo) {
@@ -211,6 +229,21 @@ impl<'a> TopologyHiding<'a> {
         let of_tel = of_tel.map(|number| format!("<sip:{}@{}>", number.trim_end_matches('>'), self.host));
         let address = self.person(of_tel.as_ref().unwrap_or(&diversion.address), Treatment::Forwarders, false)?;
         Some(Diversion { address, ..diversion })
+    }
+
+    /// Whether the allow-list of a call with a carrier stops a header. A blocked caller must learn where to object
+    /// (ATIS-1000099, RFC 8688).
+    fn withholds(&self, message: &Message, name: Name, text: &[u8]) -> bool {
+        let Some(allowed) = self.allowed else { return false };
+        let is_redress = match message.code() {
+            Some(603) => name == Name::Reason && message.reason_phrase().eq_ignore_ascii_case(b"Network Blocked"),
+            Some(608) => text.eq_ignore_ascii_case(b"Call-Info"),
+            _ => false,
+        };
+        treatment(name, text) != Treatment::Ours
+            && !is_redress
+            && !is_transit(text)
+            && !allowed.into_iter().flatten().any(|it| it.as_bytes().eq_ignore_ascii_case(text))
     }
 
     /// Whether a header value would reveal a withheld number.
@@ -290,6 +323,10 @@ fn identifying_digits(number: &str) -> Option<String> {
 /// Whether the party on `side` is the call's original caller, rather than a callee or a party connected by a transfer.
 fn is_caller(core: &Core, side: MediaSide) -> bool {
     core.paths.first().map_or(side == MediaSide::A, |path| path.leg(side).attempt == 0)
+}
+
+fn pass_headers<'a>(env: &Env<'a>, party: Option<&Source>) -> &'a [schema::Name] {
+    party.and_then(|party| env.view.account(party.origin().account()?)).map_or(&[], |account| &account.pass_headers)
 }
 
 fn party(core: &Core, side: MediaSide) -> Option<Source> {

@@ -7,10 +7,12 @@ use crate::core::caller::Caller;
 use crate::core::requester::Payer;
 use crate::effect::{Direction, Effect, Event as Count, Point};
 use crate::identity::numbers;
+use crate::record::address;
 use crate::record::{CallDirection, Destination, EndedBy, Record, Row, StirRecord};
 use crate::records::incoming;
 use crate::records::meter::Meters;
 use primitives::clock::{Instant, Wall};
+use proto::AttemptStage;
 use rating::{Charge, Deal, Role};
 use routing::{BillTo, Sale};
 use schema::{Breakout, MAX_CHAIN};
@@ -79,6 +81,9 @@ pub(crate) struct Callee {
     /// The destination names in the sell and buy decks, for a leg that was not answered.
     #[serde(skip)]
     pub(crate) unrated: [Breakout; 2],
+    /// The gateway or contact to which the last INVITE went.
+    #[serde(skip)]
+    pub(crate) address: Option<std::net::SocketAddr>,
 }
 
 impl Callee {
@@ -102,6 +107,7 @@ impl Callee {
             user: attempt.callee().user_name(),
             destination: Destination::of(&attempt.plan),
             signed: attempt.signed.clone(),
+            address: attempt.hops.front().map(|hop| hop.remote),
             ..Self::default()
         }
     }
@@ -128,6 +134,7 @@ impl Callee {
             None => self.begin_to_pay(core, env),
         }
         core.resources.answered(attempt.number);
+        core.track_stage(env, attempt.number, AttemptStage::Completed);
         if self.pdd_ms.is_none() {
             let delay = env.now.mono.since(attempt.since);
             self.pdd_ms = Some(millis(delay));
@@ -357,6 +364,8 @@ pub(crate) fn row(
             headers,
             unrated_sell_destination,
             unrated_buy_destination,
+            ingress_address: address::pack(callee.payer.is_none().then_some(caller.flow.remote)),
+            egress_address: address::pack(callee.address),
             ..incoming.unwrap_or_default()
         },
     }
@@ -379,7 +388,7 @@ impl Core {
     /// Like [`Self::close_attempt`], and counts the attempt as failed.
     pub(crate) fn fail_attempt(&mut self, env: &Env<'_>, attempt: &Try, ending: &Ending) {
         self.close_attempt(env, attempt, ending);
-        self.count_failed_attempt(attempt, ending.code);
+        self.count_failed_attempt(env, attempt, ending.code);
     }
 
     /// Closes a CDR row that is not the call's final one.
@@ -397,7 +406,8 @@ impl Core {
 
     /// Counts a failed attempt in the metrics. One that could not even be sent counts too; otherwise an unreachable
     /// carrier would look healthy.
-    pub(crate) fn count_failed_attempt(&mut self, attempt: &Try, code: u16) {
+    pub(crate) fn count_failed_attempt(&mut self, env: &Env<'_>, attempt: &Try, code: u16) {
+        self.track_stage(env, attempt.number, AttemptStage::Completed);
         self.out.extend(uncounted(attempt));
         self.count_failure(attempt.metric(), Direction::Egress, code);
     }

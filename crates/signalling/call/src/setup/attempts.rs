@@ -40,7 +40,9 @@ impl Core {
     /// Whether [`Self::begin_attempt`] would begin one.
     pub(crate) fn has_attempt_left(&self, env: &Env<'_>) -> bool {
         let Some(route) = &self.setup.route else { return false };
-        let is_allowed = |next| route.made < env.settings.max_attempts || self.flags(env, next).is_emergency;
+        let is_allowed = |next: &Attempt| {
+            route.made < next.max_attempts.unwrap_or(env.settings.max_attempts) || self.flags(env, next).is_emergency
+        };
         route.attempts.front().is_some_and(is_allowed)
     }
 
@@ -101,8 +103,9 @@ impl Core {
             emergency::plan_retry(self, attempt, failure);
             return self.has_attempt_left(env);
         }
+        let repeats = attempt.reroutes(failure) || self.is_vendor_refusal(env, attempt, failure);
         let Some(route) = &mut self.setup.route else { return false };
-        let (repeats, why) = (attempt.reroutes(failure), failure.missed(attempt.rang));
+        let why = failure.missed(attempt.rang);
         // A DID may specify a destination for this kind of failure. Otherwise the next attempt calls the same number
         // through another carrier.
         let follows = |next: &Attempt| env.view.stands_in(dialled, &attempt.plan, next, why).unwrap_or(repeats);

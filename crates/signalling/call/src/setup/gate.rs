@@ -76,7 +76,7 @@ fn plan_as(env: &Env<'_>, caller: &Caller, seed: u64, hints: Hints<'_>) -> Resul
     let plan = |hints| env.view.plan_with(caller.identity.caller_id(), hints, &query);
     match plan(hints) {
         // A routing number without a route is ignored (RFC 4694 §5.1).
-        Err(Refusal::NoRoute) if hints.ported.is_some() => plan(Hints { ported: None, ..hints }),
+        Err(Refusal::NoRoute | Refusal::NoTrunk(_)) if hints.ported.is_some() => plan(Hints { ported: None, ..hints }),
         planned => planned,
     }
 }

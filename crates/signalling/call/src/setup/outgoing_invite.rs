@@ -56,6 +56,8 @@ struct Branch {
     progress_until: Instant,
     /// The hop has sent a response other than 100 or 503.
     heard: bool,
+    /// The hop has sent 100 Trying.
+    is_trying: bool,
     /// The hop's earlier 480 response, kept while another key exchange is tried because it may have been a rejection of
     /// the offered SRTP keys.
     absent: Option<Box<Message>>,
@@ -98,7 +100,14 @@ impl Branch {
         }
         let timeouts = if core.tx.client(attempt.client).is_some() { attempt.timeout(env) } else { [Push::TIMEOUT; 2] };
         let [silence, progress] = timeouts.map(|timeout| env.now.mono + timeout);
-        Self { attempt, silent_until: Some(silence), progress_until: progress, heard: false, absent: None }
+        Self {
+            attempt,
+            silent_until: Some(silence),
+            progress_until: progress,
+            heard: false,
+            is_trying: false,
+            absent: None,
+        }
     }
 
     /// Selects UDP if the INVITE may have got this status only because it moved to TCP, and returns whether it did.
@@ -291,6 +300,7 @@ impl OutgoingInvite {
         let branch = &mut self.branches[self.current];
         // A 100 shows that the hop is alive, not that the call is progressing.
         branch.silent_until = branch.silent_until.filter(|_| code == 100).map(|_| branch.progress_until);
+        branch.is_trying |= code == 100;
         let is_first = !branch.heard;
         if is_first && code > 100 && code != 503 {
             branch.heard = true;
@@ -463,7 +473,8 @@ impl OutgoingInvite {
         let is_silent = |branch: &Branch| branch.silent_until.is_some_and(|until| now >= until);
         if let Some(at) = self.branches.iter().position(is_silent) {
             self.current = at;
-            report(core, self.attempt(), Outcome::Timeout);
+            // A gateway that has sent 100 Trying is alive, however slow this destination is.
+            report(core, self.attempt(), if self.branches[at].is_trying { Outcome::Alive } else { Outcome::Timeout });
             // Keep the INVITE as abandoned, to handle a late answer. The attempt keeps its channel if another hop
             // remains.
             let goes_on = self.branches.len() > 1 || !self.rest.is_empty();

@@ -38,6 +38,13 @@ impl Admitting {
         State::Admitting(Self::new(env, env.now.mono))
     }
 
+    /// Delays the routing of a call that may be a loop ([`crate::loops`]).
+    pub(super) fn hold(core: &mut Core, env: &Env<'_>, since: Instant, time: Duration) -> State {
+        core.setup.was_held = true;
+        core.out.push_back(Effect::Checkpoint(Point::C1));
+        State::Admitting(Self { since, until: env.now.mono + time, inquiry: None })
+    }
+
     /// Requests the caller's channel, unless it needs none or has one from the call's previous node.
     pub(crate) fn enter(core: &mut Core, env: &Env<'_>, since: Instant) -> State {
         let caller =
@@ -124,6 +131,7 @@ impl Admitting {
                 _ => Clearing::refused(core, env, *code, 21, reason),
             },
             (Event::Timer, Some(_)) if is_late => self.conclude(core, env, None),
+            (Event::Timer, None) if is_late && core.setup.was_held => Calling::plan(core, env, Ok(()), self.since),
             (Event::Timer, None) if is_late => Clearing::refused(core, env, 503, 41, "trunk did not answer"),
             (Event::Cancelled { .. }, _) => Clearing::ended_early(core, env, None, &Ending::cancelled()),
             (Event::Hangup { reason }, _) => Clearing::refused(core, env, 503, 41, reason),

@@ -8,6 +8,7 @@ use crate::core::{Core, reliability};
 use crate::dialog::{forward, replaces};
 use crate::effect::{Effect, MediaSide, Point};
 use crate::input::Refused;
+use crate::loops::LoopVerdict;
 use crate::note::Note;
 use crate::record::EndedBy;
 use crate::records::charging::Ending;
@@ -42,7 +43,7 @@ impl Calling {
     pub(crate) fn plan(core: &mut Core, env: &Env<'_>, admitted: Result<(), Refused>, since: Instant) -> State {
         let (seed, joined) = (core.rng.next(), crate::bridge::plan(core));
         let Some(caller) = &mut core.caller else { return State::Over };
-        let planned = joined.map_or_else(|| gate::plan(env, caller, seed), Ok);
+        let mut planned = joined.map_or_else(|| gate::plan(env, caller, seed), Ok);
         if let Err(refused) = admitted
             && !planned.as_ref().is_ok_and(|plan| plan.emergency)
         {
@@ -55,6 +56,12 @@ impl Calling {
             };
             return Clearing::refused(core, env, 503, q850, reason);
         }
+        match planned.as_mut().ok().and_then(|plan| core.check_loop(env, plan, core.setup.was_held)) {
+            Some(LoopVerdict::Hold(time)) => return super::Admitting::hold(core, env, since, time),
+            Some(LoopVerdict::Reject) => return Clearing::refused(core, env, 482, 25, "loop through a vendor"),
+            Some(LoopVerdict::Avoid(_)) | None => {}
+        }
+        let Some(caller) = &mut core.caller else { return State::Over };
         match planned {
             Ok(plan) => {
                 caller.lrn = plan.lrn.map_or_else(Arc::default, |lrn| lrn.to_string().into());

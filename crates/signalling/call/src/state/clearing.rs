@@ -76,6 +76,10 @@ impl Clearing {
         let Failed { attempt, ending, failure, message, .. } = failed;
         let reject = failure.reject();
         match message {
+            // The customer would take these for its own lack of credit or rights, and not try another carrier.
+            Some(_) if matches!(reject.code, 402 | 403) && core.is_vendor_refusal(env, attempt, *failure) => {
+                final_response::refuse(core, env, 503, 34)
+            }
             Some(message) => final_response::pass_failure(core, env, message, reject.code, u16::from(reject.q850)),
             None => final_response::refuse(core, env, reject.code, u16::from(reject.q850)),
         }
@@ -264,7 +268,7 @@ fn conclude(core: &mut Core, env: &Env<'_>, attempt: Option<&Try>, ending: &Endi
     crate::setup::adoption::end_remaining(core, env);
     let callee = attempt.map(Callee::of).unwrap_or_default().unanswered(core, env, attempt);
     if let Some(attempt) = attempt {
-        core.count_failed_attempt(attempt, ending.code);
+        core.count_failed_attempt(env, attempt, ending.code);
     }
     if let Some(caller) = &core.caller {
         let (trunk, customer) = (caller.source.metric(), caller.source.customer());

@@ -9,6 +9,7 @@ use crate::effect::{MediaSide, SIDES};
 use crate::error::Error;
 use crate::input::Hop;
 use crate::note::Party;
+use crate::record::address;
 use crate::record::{DealTerms, StoredCharge};
 use crate::records::answered::Connected;
 use crate::records::charging::{Callee, millis};
@@ -139,10 +140,9 @@ pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) 
             Progress::Setup(Box::new(setup(core, state, now)?))
         }
         State::Answering(state) => Progress::Established(Box::new(held(core, &state.call, answer_out(core), now)?)),
-        State::Connected(_) | State::Transferring(_) => {
-            let answer = moving.and_then(|moving| answer_of(core, moving));
-            Progress::Established(Box::new(held(core, state.connected()?, answer, now)?))
-        }
+        State::Connected(_) | State::Transferring(_) => Progress::Established(
+            held(core, state.connected()?, moving.and_then(|it| answer_of(core, it)), now)?.into(),
+        ),
     };
     let media = if let Progress::Established(held) = &progress { Some(&held.media) } else { None };
     let security = media.and_then(|media| media.security.clone());
@@ -183,6 +183,8 @@ pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) 
             onward: StoredOnward::of(core),
             leg_charges: (0..).zip(callees).filter_map(leg_charges).collect(),
             destination: callee.map(|callee| callee.destination),
+            callee_address: address::pack(callee.and_then(|callee| callee.address)),
+            other_address: address::pack(other.and_then(|other| other.address)),
             other_destination: other.map(|other| other.destination),
             callee_user: callee.and_then(|callee| callee.user.as_deref()).map(str::to_owned),
             received_stir: caller.stir.clone(),

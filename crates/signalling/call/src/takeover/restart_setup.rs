@@ -195,6 +195,7 @@ fn restore_attempt(env: &Env<'_>, part: &AttemptPart, (caller, ported): (CallerI
         }))
     };
     Attempt::restored(AttemptDetails {
+        max_attempts: None,
         target: restore_target(&part.target, env),
         called: part.called.clone(),
         plan: part.plan.clone(),

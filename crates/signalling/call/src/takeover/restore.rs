@@ -16,6 +16,7 @@ use crate::identity::source::{Source, trunk_named};
 use crate::input::LOCAL_FLOW;
 use crate::media::{Media, Services};
 use crate::note::Party;
+use crate::record::address;
 use crate::records::answered::Connected;
 use crate::records::charging::Callee;
 use crate::state::{Admitting, State};
@@ -99,7 +100,7 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (
     };
     snapshot.extension.onward.and_then(|stored| stored.restore(&mut core, env));
     core.caller = Some(Box::new(caller));
-    restore_permitted_media(&mut core);
+    restore_permitted_media(&mut core, env);
     // This also gives a program its first turn, in which it sets its timer.
     let undone =
         Some(Box::new(undone)).filter(|undone| !undone.is_empty() || core.programs.is_some() || core.actions.is_some());
@@ -107,10 +108,11 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (
 }
 
 /// Reads the parties' codec lists and video settings from the tables.
-fn restore_permitted_media(core: &mut Core) {
+fn restore_permitted_media(core: &mut Core, env: &Env<'_>) {
     let (parties, is_emergency) = (SIDES.map(|side| core.party(side)), core.is_emergency());
     let parties = parties.each_ref().map(Option::as_ref);
     core.media.allow(if is_emergency { [None, None] } else { codecs_between(parties) });
+    core.media.hides_peers = !is_emergency && parties.iter().flatten().any(|it| env.view.is_carrier(it.origin()));
     core.media.allow_webrtc_video(parties.map(has_webrtc_video));
 }
 
@@ -151,6 +153,8 @@ fn reserved(of_payers: &[Money], legs: &[LegCharges], leg: usize, account: &str)
 /// Adds the fields of the open CDR rows that are in the extension block.
 fn restore_rows(held: &mut Established, extension: &mut Extension) {
     held.callee.user = extension.callee_user.as_deref().map(Arc::from);
+    held.callee.address = address::unpack(&extension.callee_address);
+    held.other.iter_mut().for_each(|other| other.address = address::unpack(&extension.other_address));
     held.callee.destination = extension.destination.unwrap_or_default();
     held.callee.signed = extension.signed.take();
     if let Some(other) = &mut held.other {

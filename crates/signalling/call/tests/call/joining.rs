@@ -301,7 +301,7 @@ fn rejected_pickup_leaves_the_call_ringing() {
     let slow = Script { answers: vec![Answer { after: SECOND * 6, code: 200, fork: 0 }], ..Script::default() };
     let stranger = "to = 'trunk:t2'\n[[trunk]]\nname = 'stranger'\ningress = { from = ['192.0.2.3'], plan = 'all', tech_prefix = '4420' }";
     for (did, keys, formats, code) in [
-        ("to = 'trunk:t2'", "", "9", 488),
+        ("to = 'trunk:t2'", "no_automatic_transcoding = true", "9", 488),
         ("to = 'trunk:t2'", "srtp = 'required'", "8", 488),
         (stranger, "", "8", 403),
     ] {

@@ -69,3 +69,4 @@ mod unconfirmed;
 mod user_settings;
 mod video;
 mod voicemail;
+mod wholesale;

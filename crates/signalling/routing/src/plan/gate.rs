@@ -246,7 +246,7 @@ impl View {
             let buyer = Buyer { account, deck, number: digits, is_short, sold_as, caller: redirected.caller, at };
             let plan = redirected.plan.as_deref().and_then(|plan| self.plan_index(plan));
             let study = || Trade::study(self, buyer, self.classify(redirected.caller.network(), digits, at));
-            let trade = plan.map_or_else(study, |plan| Trade::of(self, plan, buyer));
+            let trade = plan.map_or_else(study, |plan| Trade::of(self, plan, plan.order, buyer));
             let mut trade = trade.map_err(|_| Refusal::DeniedCalled("price list"))?;
             let mut offers = trade.offers(&[trunk]);
             trade.arrange(&mut offers);

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     fn item(trunk: &str, priority: Option<u16>, weight: u16) -> RouteTrunk {
-        RouteTrunk { trunk: trunk.into(), priority, weight, hairpin: false }
+        RouteTrunk { percent: None, trunk: trunk.into(), priority, weight, hairpin: false }
     }
 
     fn names(trunks: &[RouteTrunk], by: Order, seed: u64) -> String {

@@ -5,6 +5,7 @@ mod groups;
 mod led;
 mod routes;
 mod service;
+mod steering;
 mod users;
 mod voicemail;
 
@@ -570,6 +571,7 @@ impl<'a> Planner<'a> {
                 caller: self.caller,
                 ported: self.hints.ported,
                 member: self.member.clone(),
+                max_attempts: None,
             }));
         }
     }

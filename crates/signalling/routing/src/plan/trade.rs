@@ -97,12 +97,9 @@ pub(super) enum WhyNot {
 
 impl<'v> Trade<'v> {
     /// Creates the pricing context for a call from the routing plan's order and margin.
-    pub(super) fn of(view: &'v View, plan: &PlanIndex, buyer: Buyer<'v>) -> Result<Self, NotSold> {
+    pub(super) fn of(view: &'v View, plan: &PlanIndex, order: Order, buyer: Buyer<'v>) -> Result<Self, NotSold> {
         let class = view.classify(buyer.caller.network(), buyer.number, buyer.at);
-        Ok(Self {
-            short_ms: plan.short_call_ms,
-            ..Self::by(view, plan.order == Order::Cost, plan.margin, buyer, class)?
-        })
+        Ok(Self { short_ms: plan.short_call_ms, ..Self::by(view, order == Order::Cost, plan.margin, buyer, class)? })
     }
 
     /// Creates a pricing context for analysis, which computes every trunk's profit regardless of the plan's order.

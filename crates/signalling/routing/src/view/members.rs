@@ -36,6 +36,8 @@ pub(super) struct Accounts {
     venues: Arc<FxHashMap<Name, Vec<(Extension, Destination)>>>,
     /// The number of accounts with a SIP domain.
     pub(super) domains: usize,
+    /// The wholesale partners.
+    pub(super) carriers: Arc<rustc_hash::FxHashSet<Name>>,
     /// The accounts that call by each plan and sell deck.
     buyers: CowMap<Product, CowMap<Name, ()>>,
 }
@@ -81,6 +83,11 @@ impl Accounts {
         }
         before.accounts().differences(after.accounts(), |name, was, now| {
             customers.insert(name);
+            match (next.carriers.contains(name), now.is_some_and(|account| account.is_carrier())) {
+                (false, true) => _ = Arc::make_mut(&mut next.carriers).insert(name.clone()),
+                (true, false) => _ = Arc::make_mut(&mut next.carriers).remove(name),
+                _ => {}
+            }
             next.domains += usize::from(now.is_some_and(|account| account.domain.is_some()));
             next.domains -= usize::from(was.is_some_and(|account| account.domain.is_some()));
             match now.filter(|account| account.channels > 0 || account.cps > 0) {

@@ -3,6 +3,7 @@
 use crate::index::PrefixIndex;
 use rust_decimal::Decimal;
 use rustc_hash::FxHashMap;
+use schema::RoutePolicy;
 use schema::digits::Prefix;
 use schema::tables::{Opening, PlanRows};
 use schema::{Name, Order, PlanHead};
@@ -38,6 +39,10 @@ impl Margin {
 pub(crate) struct PlanIndex {
     pub(crate) name: Name,
     pub(crate) order: Order,
+    policy: RoutePolicy,
+    /// Whether some route is ordered by quality, and whether some route uses health.
+    pub(crate) has_quality: bool,
+    pub(crate) has_health: bool,
     pub(crate) margin: Option<Margin>,
     /// The duration in milliseconds of a short call that must also earn the margin.
     pub(crate) short_call_ms: Option<u64>,
@@ -59,7 +64,26 @@ impl PlanIndex {
         let index = PrefixIndex::build(entries);
         let head = rows.head();
         let short_call_ms = head.short_call_seconds.map(|seconds| u64::from(seconds) * 1000);
-        Self { name: head.name.clone(), order: head.order, margin: Margin::of(head), short_call_ms, index, lists }
+        let (policy, routes) =
+            (head.policy.as_deref().copied().unwrap_or_default(), || lists.iter().flat_map(|list| list.iter()));
+        let has_quality = head.order == Order::Quality || routes().any(|route| route.order == Some(Order::Quality));
+        let has_health = policy.uses_health() || routes().flat_map(|route| &route.policy).any(|it| it.uses_health());
+        Self {
+            name: head.name.clone(),
+            order: head.order,
+            policy,
+            has_quality,
+            has_health,
+            margin: Margin::of(head),
+            short_call_ms,
+            index,
+            lists,
+        }
+    }
+
+    /// The policy that applies to one of the plan's routes.
+    pub(crate) fn policy_of(&self, route: &Opening) -> RoutePolicy {
+        route.policy.as_ref().map_or(self.policy, |own| own.or(self.policy))
     }
 
     /// The trunks of all routes, possibly with duplicates.

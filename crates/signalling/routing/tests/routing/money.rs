@@ -196,7 +196,7 @@ fn a_route_that_earns_too_little_is_left_out() {
     assert_eq!(percent.why_not("alpha"), "it earns less than 25% of the price");
     assert_eq!(percent.money("alpha"), ("0.054 EUR", "0.006 EUR"));
     assert!(percent.why_not("flat").contains("no `buy_deck`"));
-    assert_eq!(tries("0.01").refusal, Some(Refusal::NoRoute));
+    assert_eq!(tries("0.01").refusal, Some(Refusal::NoTrunk("no trunk meets the margin")));
     assert_eq!(
         call(&view("margin = \"-0.01\""), "pbx", "+33123456789", MARCH).tries,
         ["alpha", "beta"],
@@ -377,7 +377,7 @@ fn calls_that_were_made_show_what_a_change_would_do() {
         [
             "of 4 calls 2 would take another route",
             "2 via trunk trader-out instead of trunk alpha",
-            "1 would be refused: no route to the called number",
+            "1 would be refused: no trunk meets the margin",
             "cost 0 EUR, not 0.106",
             "cost 0.03 USD, not 0",
             "profit 0.016 EUR, not -0.046",
@@ -440,7 +440,7 @@ fn the_sell_deck_of_a_trunk_decides_margin_and_blocked_prefixes() {
         [[deck]]\nname = \"premium\"\ncurrency = \"EUR\"\n\
         rate = [{ prefix = \"44\", rate = \"0.1\" }, { prefix = \"33\", closed = true }]\n";
     let view = view_of(&[&TABLES.replace("PLAN", "margin = \"50%\""), premium].concat());
-    assert_eq!(call(&view, "pbx", "+442012345678", MARCH).refusal, Some(Refusal::NoRoute));
+    assert_eq!(call(&view, "pbx", "+442012345678", MARCH).refusal, Some(Refusal::NoTrunk("no trunk meets the margin")));
     assert_eq!(call(&view, "premium", "+442012345678", MARCH).money("alpha"), ("0.054 EUR", "0.246 EUR"));
     assert_eq!(call(&view, "premium", "+33123456789", MARCH).refusal, Some(Refusal::DeniedCalled("price list")));
 }

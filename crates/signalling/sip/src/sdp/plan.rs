@@ -47,6 +47,8 @@ pub struct Rewrite<'a> {
     pub session: &'a [String],
     /// Set if the recipient uses DTLS-SRTP, in which case its SDP is written from scratch.
     pub dtls_leg: Option<DtlsLeg<'a>>,
+    /// Leaves out the session's name and the other lines that only describe its sender.
+    pub is_anonymous: bool,
 }
 
 /// What is known of a peer that uses DTLS-SRTP.

@@ -283,6 +283,18 @@ impl<'a> Writer<'a, '_> {
 
     /// Copies a session-level line, unless it has a key that must not leave its leg.
     fn line(&mut self, line: Line) {
+        if self.plan.is_anonymous {
+            let is_private = |(name, _): (&str, _)| {
+                matches!(name, "tool" | "ssrc" | "ssrc-group") || name.starts_with("x-") || name.starts_with("X-")
+            };
+            match line.letter {
+                b's' => return self.out.extend_from_slice(b"s=-\r\n"),
+                b'i' | b'u' | b'e' | b'p' => return,
+                b'a' if line.attribute(self.session.body()).is_some_and(is_private) => return,
+                _ => {}
+            }
+        }
+
         let line = line.whole(self.session.body());
         if self.plan.keying.is_empty() || !has_key(line) {
             align::push(&mut self.out, line);

@@ -216,7 +216,12 @@ fn random_changes_of_one_customer_leave_the_others_calls_unchanged() {
                     count if *is_list => (0..count).map(|_| pick(&mut random, values).clone()).collect(),
                     _ => pick(&mut random, values).clone(),
                 };
-                let patch = path.iter().rev().fold(value, |inner, key| Value::from_iter([(*key, inner)]));
+                let patch = match path[0] {
+                    "device" => {
+                        json!({ "device": [{ "name": value, "password": "x".repeat(schema::Device::PASSWORD_CHARS) }] })
+                    }
+                    _ => path.iter().rev().fold(value, |inner, key| Value::from_iter([(*key, inner)])),
+                };
                 let Some(after) = as_acme(&busy, key, patch.clone()) else { continue };
                 assert_eq!(observe(&after, &requests), expected, "seed {seed}: {key} {patch}");
                 unchanged.remove(&(key.kind(), path.clone()));

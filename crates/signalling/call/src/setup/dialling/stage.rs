@@ -189,6 +189,7 @@ impl Stage {
             }
             (Self::Acquiring { mut attempt, .. }, Event::EgressAcquired { result: Ok(hops), .. }) => {
                 attempt.hops = hops;
+                core.track_attempt(env, &attempt);
                 crate::setup::emergency::prefer_calling_device(env, &mut attempt);
                 prepare(core, env, attempt)
             }
@@ -345,6 +346,7 @@ fn follow(
             let attempt = outgoing.attempt();
             if matches!(code, 180 | 183) && attempt.ringing.is_none() {
                 let delay = env.now.mono.since(attempt.since);
+                core.track_stage(env, attempt.number, proto::AttemptStage::Ringing);
                 core.out.push_back(Effect::Event(Count::Rang { trunk: attempt.metric(), delay }));
                 outgoing.rings(env.now);
             }

@@ -1,9 +1,11 @@
 //! Routing by a plan: finds the route for a number, and orders its trunks by priority, quality or cost.
 
+use super::steering::ChosenRoute;
 use super::{Led, MAX_ATTEMPTS, Planner, by_words};
 use crate::called::{Called, Kind};
 use crate::plan::order::order;
 use crate::plan::restrictions::{Request, Restrictions};
+use crate::plan::trade::WhyNot;
 use crate::plan::trade::{Buyer, NotSold, Trade};
 use crate::plan::{BillTo, Origin, Query, Refusal, gate, openings};
 use crate::quality::{Standing, destination, explores};
@@ -89,7 +91,13 @@ impl<'a> Planner<'a> {
             if prefix.is_empty() {
                 self.check_mistyped_extension(text, called)?;
             }
-            return self.by_route(index, prefix, &opening.trunks, text, called, led);
+            let (order, policy) = (opening.order.unwrap_or(index.order), index.policy_of(opening));
+            return self.by_route(
+                &ChosenRoute { plan: index, prefix, trunks: &opening.trunks, order, policy },
+                text,
+                called,
+                led,
+            );
         }
         Err(if called.kind == Kind::Unqualified { Refusal::InvalidNumber } else { Refusal::NoRoute })
     }
@@ -97,10 +105,22 @@ impl<'a> Planner<'a> {
     /// Routes over the trunks that a lookup chose, in its order. The plan's margin and the rate decks still apply.
     fn by_chosen_route(&mut self, index: &PlanIndex, text: &Arc<str>, called: &Called) -> Result<(), Refusal> {
         let chosen = self.hints.route;
-        let item =
-            |name: &String| RouteTrunk { trunk: name.as_str().into(), priority: None, weight: 1, hairpin: false };
+        let item = |name: &String| RouteTrunk {
+            percent: None,
+            trunk: name.as_str().into(),
+            priority: None,
+            weight: 1,
+            hairpin: false,
+        };
         let trunks: Vec<RouteTrunk> = chosen.iter().map(item).collect();
-        self.by_route(index, Prefix::EMPTY, &trunks, text, called, Led::default())?;
+        let route = ChosenRoute {
+            plan: index,
+            prefix: Prefix::EMPTY,
+            trunks: &trunks,
+            order: index.order,
+            policy: Default::default(),
+        };
+        self.by_route(&route, text, called, Led::default())?;
         self.plan.attempts.sort_by_key(|attempt| {
             attempt.target.trunk().and_then(|trunk| chosen.iter().position(|name| **name == *trunk.name))
         });
@@ -121,16 +141,16 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// The routing pipeline: eligible trunks, then health, then shares and commitments, then the plan's order.
     fn by_route(
         &mut self,
-        index: &PlanIndex,
-        prefix: Prefix,
-        trunks: &[RouteTrunk],
+        route: &ChosenRoute<'_>,
         text: &Arc<str>,
         called: &Called,
         led: Led<'_>,
     ) -> Result<(), Refusal> {
-        let before = self.plan.attempts.len();
+        let (before, ChosenRoute { plan: index, prefix, trunks, .. }) = (self.plan.attempts.len(), route);
+        let prefix = *prefix;
         // If a DID without an owner forwards the call, the caller requested a different number, so that leg is at our
         // cost.
         let requester @ BillTo { account, number, .. } = self.requester();
@@ -149,7 +169,7 @@ impl<'a> Planner<'a> {
                     == Err(Refusal::Unpriced)
         });
         let mut open: SmallVec<[&'a Arc<Trunk>; 8]> = SmallVec::with_capacity(trunks.len());
-        for item in order(trunks, index.order, self.query.seed) {
+        for item in order(trunks, route.order, self.query.seed) {
             let Some(trunk) = self.view.trunk(&item.trunk) else { continue };
             if self.returns(trunk, called, led) && !item.hairpin {
                 let by = || format!("plan {} prefix {prefix:?}", index.name);
@@ -162,7 +182,9 @@ impl<'a> Planner<'a> {
                 self.note(false, || (format!("trunk {}", item.trunk), by_words(Some(&index.name), prefix, led), why()));
                 continue;
             }
-            if !self.lacks_vendor_credit(trunk, || by_words(Some(&index.name), prefix, led)) {
+            if !self.is_withdrawn(route, trunk, called.digits)
+                && !self.lacks_vendor_credit(trunk, || by_words(Some(&index.name), prefix, led))
+            {
                 open.push(trunk);
             }
         }
@@ -172,26 +194,23 @@ impl<'a> Planner<'a> {
         if let Some(restrictions) = &restrictions {
             self.restrict(restrictions, &mut open, || by_words(Some(&index.name), prefix, led))?;
         }
-        if index.order == Order::Quality {
+        if route.order == Order::Quality {
             self.by_quality(index, destination(prefix, text), &mut open);
         }
         if self.is_exempt() {
             open.sort_by_key(|trunk| self.is_out_of_service(trunk));
         }
-        if index.order == Order::Cost || index.margin.is_some() || self.view.has_closed_codes() {
+        if route.order == Order::Cost || index.margin.is_some() || self.view.has_closed_codes() {
             let (number, is_short) = self.view.rated_digits(called, self.hints.ported);
-            let buyer = Buyer {
-                account: payer.as_ref(),
-                deck: deck.as_ref(),
-                number,
-                is_short,
-                sold_as: None,
-                caller: self.caller,
-                at: self.query.at,
-            };
-            self.by_money(index, prefix, &open, text, buyer, led)?;
+            let (account, deck, caller, at) = (payer.as_ref(), deck.as_ref(), self.caller, self.query.at);
+            let buyer = Buyer { account, deck, number, is_short, sold_as: None, caller, at };
+            self.by_money(route, &open, text, buyer, led)?;
         } else {
+            self.steer(route, text, &mut open, |trunk| Some(&**trunk));
             open.into_iter().for_each(|trunk| self.push_known(trunk, text, Some(&index.name), prefix, led));
+        }
+        if route.policy.max_attempts.is_some() && led.by.is_none() {
+            self.plan.attempts[before..].iter_mut().for_each(|it| it.0.max_attempts = route.policy.max_attempts);
         }
         if self.plan.attempts.len() > before { Ok(()) } else { Err(Refusal::NoRoute) }
     }
@@ -235,6 +254,7 @@ impl<'a> Planner<'a> {
     /// Whether a trunk is skipped because our credit with its vendor is used up. `by` describes the route.
     fn lacks_vendor_credit(&mut self, trunk: &Trunk, by: impl FnOnce() -> String) -> bool {
         let Some(vendor) = self.query.quality.and_then(|known| known.exhausted.of(trunk)) else { return false };
+        self.skipped.get_or_insert(Refusal::NoTrunk("our credit with the vendors is used up"));
         let why = || format!("our credit with {vendor} is used up; see its `vendor_credit_limit`");
         self.note(false, || (format!("trunk {}", trunk.name), by(), why()));
         true
@@ -263,20 +283,21 @@ impl<'a> Planner<'a> {
     /// Filters and orders a route's trunks by their rates (LCR, margin and blocked prefixes).
     fn by_money(
         &mut self,
-        index: &PlanIndex,
-        prefix: Prefix,
+        route: &ChosenRoute<'_>,
         trunks: &[&'a Arc<Trunk>],
         called: &Arc<str>,
         buyer: Buyer<'_>,
         led: Led<'_>,
     ) -> Result<(), Refusal> {
-        let mut trade = Trade::of(self.view, index, buyer).map_err(|NotSold(code)| {
+        let (index, prefix) = (route.plan, route.prefix);
+        let mut trade = Trade::of(self.view, index, route.order, buyer).map_err(|NotSold(code)| {
             let account = || format!("account {}", buyer.account.map_or("", |account| &**account));
             self.note(false, || (account(), String::new(), format!("its rate deck blocks {code}")));
             Refusal::DeniedCalled("price list")
         })?;
         let mut offers = trade.offers(trunks);
-        let (places, is_meant) = trade.arrange(&mut offers);
+        let (mut places, is_meant) = trade.arrange(&mut offers);
+        self.steer(route, called, &mut places, |place| offers[place].1.why_not.is_none().then_some(&**offers[place].0));
         if !is_meant {
             let why = || {
                 "order = \"cost\" has nothing to compare: no trunk has a known price; ordering by priority instead"
@@ -292,6 +313,9 @@ impl<'a> Planner<'a> {
             let from = self.plan.candidates.len();
             match offer.why_not {
                 Some(why) => {
+                    if matches!(why, WhyNot::Margin | WhyNot::ShortCall(_)) {
+                        self.skipped.get_or_insert(Refusal::NoTrunk("no trunk meets the margin"));
+                    }
                     let by = || by_words(Some(&index.name), prefix, led);
                     self.note(false, || (format!("trunk {}", trunk.name), by(), trade.words(why)));
                 }

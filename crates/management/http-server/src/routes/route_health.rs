@@ -1,0 +1,47 @@
+//! Routes for the health of vendors.
+
+use super::{AppState, Route, TIMEOUT_TABLES};
+use crate::request::Parameters;
+use api::{FalseAnswers, FalseAnswersQuery, Problem, RouteHealthList, RouteHealthQuery, Scope};
+use axum::Json;
+use axum::extract::State;
+use axum::http::Method;
+use control::route_health;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(
+            Method::GET,
+            "/api/v1/route-health",
+            "Destinations against vendors, with price, ASR, ACD and share",
+            list,
+        )
+        .scope(Scope::Records)
+        .query::<RouteHealthQuery>()
+        .response::<RouteHealthList>(),
+        Route::new(
+            Method::GET,
+            "/api/v1/false-answers",
+            "A trunk's calls that look falsely answered, and their cost",
+            false_answers,
+        )
+        .scope(Scope::Records)
+        .timeout(TIMEOUT_TABLES)
+        .query::<FalseAnswersQuery>()
+        .response::<FalseAnswers>(),
+    ]
+}
+
+async fn list(
+    State(state): State<AppState>,
+    Parameters(query): Parameters<RouteHealthQuery>,
+) -> Result<Json<RouteHealthList>, Problem> {
+    route_health::list(&state.tables.view(), &state.control.quality(), &query).map(Json)
+}
+
+async fn false_answers(
+    State(state): State<AppState>,
+    Parameters(query): Parameters<FalseAnswersQuery>,
+) -> Result<Json<FalseAnswers>, Problem> {
+    route_health::false_answers(&*state.control, &state.tables.view(), query).await.map(Json)
+}

@@ -1,0 +1,122 @@
+//! Feeds route health from this node's CDRs, and exchanges its input and that of loop detection with the other nodes.
+
+use super::Trunks;
+use super::wire::Message;
+use ::call::record::{NOT_USED, Record, Row};
+use primitives::clock::Wall;
+use proto::{RouteObservation, RouteReport};
+use routing::health::{CallTimes, CustomerId, Observation, Outcome};
+use routing::quality::destination;
+use schema::Prefix;
+
+/// The first inter-node protocol version with [`Message::Routes`].
+const ROUTE_REPORT_PROTOCOL: u32 = 21;
+/// The most observations that wait for the next report.
+const MAX_UNSENT: usize = 10_000;
+
+/// The result that a CDR operation reports for an attempt that was sent.
+fn outcome(record: &Record) -> Option<(&Row, Outcome)> {
+    let (row, is_closed) = if let Record::Open(row) = record {
+        (row, false)
+    } else if let Record::Close(row) = record {
+        (row, true)
+    } else {
+        return None;
+    };
+    let progress = row.ringing.or(row.answered).or((row.q850 == 102).then_some(row.ended));
+    let pdd_ms = progress.and_then(|at| at.0.saturating_sub(row.started.0).try_into().ok());
+    let outcome = match (row.answered, is_closed) {
+        _ if row.egress_call_id.is_empty() || *row.reason == *NOT_USED => return None,
+        (Some(answered), true) => Outcome::Ended(CallTimes::of(row.started, row.ringing, answered, row.duration_ms)),
+        // A takeover or transfer opens the row again.
+        (Some(_), false) if row.duration_ms == 0 => Outcome::Completed { is_answered: true, pdd_ms },
+        (None, true) => Outcome::Completed { is_answered: false, pdd_ms },
+        (_, false) => return None,
+    };
+    Some((row, outcome))
+}
+
+fn observation(record: &Record) -> Option<Observation> {
+    let (row, outcome) = outcome(record)?;
+    let is_routed = |it: &::call::record::Destination| {
+        matches!(it.direction(), ::call::record::CallDirection::Outbound | ::call::record::CallDirection::Forwarded)
+    };
+    let number = row.extension.destination.filter(is_routed)?.number()?;
+    Some(Observation {
+        trunk: row.egress_trunk.clone(),
+        destination: destination(row.prefix.parse().ok()?, &number.to_string()),
+        number: number.digits(),
+        customer: CustomerId::new(&row.ingress_account, &row.ingress_trunk),
+        outcome,
+    })
+}
+
+fn to_wire(Observation { trunk, destination, number, customer, outcome }: Observation) -> RouteObservation {
+    let (trunk, destination, number) = (trunk.to_string(), destination.word(), number.word());
+    let route = RouteObservation { trunk, destination, number, customer: customer.0, ..RouteObservation::default() };
+    match outcome {
+        Outcome::Completed { is_answered, pdd_ms } => RouteObservation { is_answered, pdd_ms, ..route },
+        Outcome::Ended(CallTimes { answer_ms, ringing_ms, talk_ms }) => {
+            RouteObservation { talk_ms: Some(talk_ms), answer_ms, ringing_ms, ..route }
+        }
+    }
+}
+
+fn from_wire(wire: RouteObservation) -> Option<Observation> {
+    let RouteObservation { is_answered, pdd_ms, answer_ms, ringing_ms, .. } = wire;
+    let ended = wire.talk_ms.map(|talk_ms| Outcome::Ended(CallTimes { answer_ms, ringing_ms, talk_ms }));
+    Some(Observation {
+        trunk: wire.trunk.into(),
+        destination: Prefix::of_word(wire.destination)?,
+        number: Prefix::of_word(wire.number)?,
+        customer: CustomerId(wire.customer),
+        outcome: ended.unwrap_or(Outcome::Completed { is_answered, pdd_ms }),
+    })
+}
+
+impl Trunks {
+    /// Counts an attempt for route health, if any plan uses that.
+    pub(crate) fn observe_route(&self, now: Wall, record: &Record) {
+        if let Some(observation) = self.tables.load().goes_by_health().then(|| observation(record)).flatten() {
+            self.apply_observation(now, &observation);
+            let mut unsent = self.unsent_observations.lock();
+            if unsent.len() < MAX_UNSENT {
+                unsent.push(observation);
+            }
+        }
+    }
+
+    fn apply_observation(&self, now: Wall, observation: &Observation) {
+        if let Some(verdict) = self.quality.health.observe(now, observation) {
+            let (trunk, destination) = (&*observation.trunk, observation.destination);
+            tracing::warn!(trunk, %destination, %verdict, "routing: a trunk is demoted for a destination");
+        }
+    }
+
+    /// Sends what has happened since the last call to the other nodes.
+    pub(super) fn share_routes(&self) {
+        let (me, replicated) = (self.cluster.me(), self.cluster.replicated());
+        let peers = || {
+            replicated
+                .members()
+                .values()
+                .filter(|it| it.id != me && !it.witness && it.protocol >= ROUTE_REPORT_PROTOCOL)
+        };
+        let has_peers = peers().next().is_some();
+        let observations = std::mem::take(&mut *self.unsent_observations.lock())
+            .into_iter()
+            .filter(|_| has_peers)
+            .map(to_wire)
+            .collect();
+        let report = RouteReport { observations, notices: self.loops.take_unsent(has_peers) };
+        if report != RouteReport::default() {
+            peers().for_each(|peer| Message::Routes(report.clone()).send(&self.cluster, peer.id));
+        }
+    }
+
+    pub(super) fn receive_routes(&self, report: RouteReport) {
+        let now = supervise::now();
+        self.loops.receive(now.mono, &report.notices);
+        report.observations.into_iter().filter_map(from_wire).for_each(|it| self.apply_observation(now.wall, &it));
+    }
+}

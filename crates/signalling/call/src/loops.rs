@@ -1,0 +1,160 @@
+//! Detects a call that a vendor has sent back to us through other carriers.
+//!
+//! No header survives that trip, so only the two numbers identify the call, and a call centre repeats those too. The
+//! difference is causal. While the returning call is held back, a loop stands still: the earlier attempt cannot ring,
+//! and no further call arrives. The first suspicion only changes the vendor, so a wrong one costs no call.
+
+use primitives::clock::Instant;
+use proto::{AttemptNotice, AttemptStage};
+use rustc_hash::FxHashMap;
+use smallvec::SmallVec;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// How long after its INVITE an attempt may still come back.
+const RETURN_WINDOW: Duration = Duration::from_secs(10);
+/// Ringing sooner than this may be the vendor's own, and does not show that the call has arrived.
+const GENUINE_PDD: Duration = Duration::from_secs(1);
+/// How long a call is held before it changes the vendor, and before it is rejected.
+const DIVERT_HOLD: Duration = Duration::from_secs(1);
+const REJECT_HOLD: Duration = Duration::from_secs(3);
+/// For how long two numbers are not held again, once their calls have proved to be independent.
+const INDEPENDENCE: Duration = Duration::from_secs(600);
+/// The most pairs of numbers and attempts that are tracked, and the most attempts per pair.
+const MAX_TRACKED: usize = 200_000;
+const MAX_PER_PAIR: usize = 16;
+
+/// What to do with a new call.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum LoopVerdict {
+    /// Route it, but try the trunks with these hashes last.
+    Avoid(SmallVec<[u64; 2]>),
+    /// Ask again after this time.
+    Hold(Duration),
+    Reject,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Pending {
+    notice: AttemptNotice,
+    sent: Instant,
+    has_rung: bool,
+}
+
+/// The unanswered attempts between two numbers.
+#[derive(Debug, Default)]
+struct NumberPair {
+    pending: SmallVec<[Pending; 1]>,
+    held_until: Instant,
+    /// An attempt has progressed during the hold.
+    has_progressed: bool,
+    independent_until: Instant,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    pairs: FxHashMap<u64, NumberPair>,
+    /// The key in `pairs` of each attempt.
+    attempts: FxHashMap<u64, u64>,
+    /// The notices for other nodes; `None` if there are none.
+    unsent: Option<Vec<AttemptNotice>>,
+    next_sweep: Instant,
+}
+
+/// The cluster's unanswered attempts to carriers.
+#[derive(Debug, Default)]
+pub struct Loops(Mutex<State>);
+
+impl State {
+    /// Returns whether the notice concerns a tracked attempt.
+    fn apply(&mut self, now: Instant, notice: AttemptNotice) -> bool {
+        if notice.stage() == AttemptStage::Sent {
+            self.sweep(now);
+            let has_room = self.pairs.len().max(self.attempts.len()) < MAX_TRACKED;
+            let pair = has_room.then(|| self.pairs.entry(notice.numbers).or_default());
+            let Some(pair) = pair.filter(|pair| pair.pending.len() < MAX_PER_PAIR) else { return false };
+            pair.pending.push(Pending { notice, sent: now, has_rung: false });
+            self.attempts.insert(notice.attempt, notice.numbers);
+            return true;
+        }
+        let Some(pair) = self.attempts.get(&notice.attempt).and_then(|key| self.pairs.get_mut(key)) else {
+            return false;
+        };
+        let Some(at) = pair.pending.iter().position(|it| it.notice.attempt == notice.attempt) else { return false };
+        if notice.stage() == AttemptStage::Ringing && now.since(pair.pending[at].sent) < GENUINE_PDD {
+            pair.pending[at].has_rung = true;
+        } else {
+            pair.pending.remove(at);
+            pair.has_progressed = true;
+            self.attempts.remove(&notice.attempt);
+        }
+        true
+    }
+
+    fn sweep(&mut self, now: Instant) {
+        if now < self.next_sweep {
+            return;
+        }
+        self.next_sweep = now + RETURN_WINDOW / 4;
+        self.pairs.retain(|_, pair| {
+            while pair.pending.first().is_some_and(|it| now.since(it.sent) >= RETURN_WINDOW) {
+                self.attempts.remove(&pair.pending.remove(0).notice.attempt);
+            }
+            !pair.pending.is_empty() || now < pair.held_until.max(pair.independent_until)
+        });
+    }
+}
+
+impl Loops {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes the stage of one of this node's attempts.
+    pub(crate) fn note(&self, now: Instant, notice: AttemptNotice) {
+        let mut state = self.lock();
+        if state.apply(now, notice)
+            && let Some(unsent) = state.unsent.as_mut().filter(|it| it.len() < MAX_TRACKED)
+        {
+            unsent.push(notice);
+        }
+    }
+
+    /// Applies another node's notices.
+    pub fn receive(&self, now: Instant, notices: &[AttemptNotice]) {
+        let mut state = self.lock();
+        notices.iter().for_each(|notice| _ = state.apply(now, *notice));
+    }
+
+    /// Takes the notices for the other nodes. Further ones are kept only if the node `has_peers`.
+    pub fn take_unsent(&self, has_peers: bool) -> Vec<AttemptNotice> {
+        std::mem::replace(&mut self.lock().unsent, has_peers.then(Vec::new)).unwrap_or_default()
+    }
+
+    /// Judges a call of `customer` between two `numbers`, on its arrival or after it `was_held`.
+    pub(crate) fn check(&self, now: Instant, numbers: u64, customer: u64, was_held: bool) -> LoopVerdict {
+        let mut state = self.lock();
+        let Some(pair) = state.pairs.get_mut(&numbers) else { return LoopVerdict::Avoid(SmallVec::new()) };
+        if !was_held && now < pair.held_until {
+            pair.independent_until = now + INDEPENDENCE;
+        }
+        let pending = pair.pending.iter().filter(|it| now.since(it.sent) < RETURN_WINDOW);
+        let is_second_round = pending.clone().any(|it| it.notice.is_suspected);
+        let may_be_cause = |it: &Pending| {
+            (is_second_round || it.notice.customer == customer) && (!it.has_rung || now.since(it.sent) < GENUINE_PDD)
+        };
+        let is_suspected = now >= pair.independent_until
+            && if was_held { !pair.has_progressed } else { pending.clone().any(may_be_cause) };
+        if is_suspected && !was_held {
+            let hold = if is_second_round { REJECT_HOLD } else { DIVERT_HOLD };
+            (pair.held_until, pair.has_progressed) = (now + hold, false);
+            LoopVerdict::Hold(hold)
+        } else if is_suspected && is_second_round {
+            LoopVerdict::Reject
+        } else {
+            LoopVerdict::Avoid(
+                pending.filter(|it| is_suspected || it.notice.customer != customer).map(|it| it.notice.trunk).collect(),
+            )
+        }
+    }
+}

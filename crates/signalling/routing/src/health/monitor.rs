@@ -1,0 +1,146 @@
+//! Watches one trunk and destination for one kind of fault.
+//!
+//! A run of bad results raises a suspicion (Page's CUSUM test). That alone may be the traffic's fault, so part of the
+//! calls then goes to other trunks. The trunk is demoted only if it does worse than they do for the same customers
+//! (Cochran–Mantel–Haenszel test).
+
+use super::sample::Mean;
+use super::{CustomerId, MAX_CUSTOMERS};
+use primitives::clock::Wall;
+
+/// The log-likelihood ratio at which a comparison begins.
+const SUSPICION: f32 = 4.0;
+/// The standard deviations by which a trunk must differ from the others.
+const SIGNIFICANCE: f32 = 3.0;
+/// The fewest calls on each side of a comparison.
+const MIN_COMPARED: f32 = 5.0;
+/// A comparison without a result ends after this many calls on each side.
+const MAX_COMPARED: f32 = 100.0;
+/// The length of a first demotion. It doubles with each repetition, up to [`MAX_DOUBLINGS`] times.
+const DEMOTION_MS: u64 = 10 * 60_000;
+const MAX_DOUBLINGS: u32 = 2;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum Phase {
+    #[default]
+    Healthy,
+    Compared,
+    DemotedUntil(Wall),
+}
+
+/// One customer's calls since the run of bad results began.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Stratum {
+    pub(super) customer: CustomerId,
+    /// Its part of the evidence; negative if the trunk works for it.
+    evidence: f32,
+    pub(super) own: Mean,
+    pub(super) others: Mean,
+    /// Its usual ASR before the run, which the run itself would lower.
+    pub(super) usual_asr: Option<f32>,
+}
+
+/// A trunk's events beside those of the others, for the customers that both have served.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Comparison {
+    /// The smaller of the two numbers of calls.
+    calls: f32,
+    /// The trunk's events, and how many the others would have had in its calls.
+    pub(super) observed: f32,
+    pub(super) expected: f32,
+    /// The difference in standard deviations.
+    deviation: f32,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Monitor {
+    phase: Phase,
+    evidence: f32,
+    demotions: u32,
+    pub(super) strata: Vec<Stratum>,
+}
+
+impl Monitor {
+    pub(super) fn phase(&self, now: Wall) -> Phase {
+        if matches!(self.phase, Phase::DemotedUntil(until) if until <= now) { Phase::Compared } else { self.phase }
+    }
+
+    /// The phase for the calls of `customer`, which another customer's trouble alone does not move.
+    pub(super) fn phase_for(&self, customer: CustomerId, now: Wall) -> Phase {
+        let own = || self.strata.iter().find(|it| it.customer == customer).map_or(0.0, |it| it.evidence);
+        let all = || self.strata.iter().map(|it| it.evidence);
+        let is_shared = || all().sum::<f32>() - all().fold(0.0, f32::max) >= SUSPICION / 4.0;
+        match self.phase(now) {
+            Phase::Compared if own() >= SUSPICION / 4.0 || is_shared() => Phase::Compared,
+            demoted @ Phase::DemotedUntil(_) if own() >= 0.0 => demoted,
+            Phase::Healthy | Phase::Compared | Phase::DemotedUntil(_) => Phase::Healthy,
+        }
+    }
+
+    pub(super) fn stratum(&mut self, customer: CustomerId) -> Option<&mut Stratum> {
+        if self.strata.len() < 2 * MAX_CUSTOMERS && self.strata.iter().all(|it| it.customer != customer) {
+            self.strata.push(Stratum { customer, ..Stratum::default() });
+        }
+        self.strata.iter_mut().find(|it| it.customer == customer)
+    }
+
+    /// Counts a call of the trunk. `evidence` is the log-likelihood ratio of its result, for the fault.
+    pub(super) fn observe(&mut self, now: Wall, customer: CustomerId, event: Mean, evidence: f32) {
+        self.evidence = (self.evidence + evidence).min(SUSPICION);
+        if self.evidence <= 0.0 {
+            return self.clear();
+        }
+        if let Some(stratum) = self.stratum(customer) {
+            stratum.evidence = (stratum.evidence + evidence).clamp(-SUSPICION / 2.0, SUSPICION);
+            stratum.own.add(event, 1.0);
+        }
+        if self.phase(now) != self.phase || (self.phase == Phase::Healthy && self.evidence >= SUSPICION) {
+            // The calls that raised the suspicion were selected for being bad, so they must not count.
+            self.strata.iter_mut().for_each(|it| (it.own, it.others) = Default::default());
+            self.phase = Phase::Compared;
+        }
+    }
+
+    /// Ends a comparison that has a result. `is_serious` says whether a difference of that size matters.
+    pub(super) fn judge(&mut self, now: Wall, is_serious: impl FnOnce(Comparison) -> bool) {
+        if self.phase != Phase::Compared {
+            return;
+        }
+        let comparison = self.compare();
+        if comparison.calls >= MIN_COMPARED && comparison.deviation >= SIGNIFICANCE && is_serious(comparison) {
+            self.phase = Phase::DemotedUntil(Wall(now.0 + (DEMOTION_MS << self.demotions.min(MAX_DOUBLINGS))));
+            (self.demotions, self.evidence) = (self.demotions + 1, SUSPICION);
+        } else if comparison.calls >= MAX_COMPARED {
+            self.clear();
+        }
+    }
+
+    fn clear(&mut self) {
+        (self.phase, self.evidence, self.demotions) = Default::default();
+        self.strata.clear();
+    }
+
+    fn compare(&self) -> Comparison {
+        let (mut result, mut calls, mut difference, mut variance) = (Comparison::default(), [0.0_f32; 2], 0.0_f32, 0.0);
+        for Stratum { own, others, .. } in self.strata.iter().filter(|it| it.own.count >= 1.0 && it.others.count >= 1.0)
+        {
+            let count = own.count + others.count;
+            let rate = (own.sum + others.sum) / count;
+            difference += own.sum - own.count * rate;
+            variance += own.count * others.count * rate * (1.0 - rate) / (count - 1.0);
+            calls = [calls[0] + own.count, calls[1] + others.count];
+            result.observed += own.sum;
+            result.expected += own.count * others.sum / others.count;
+        }
+        Comparison {
+            calls: calls[0].min(calls[1]),
+            deviation: difference.abs() / f32::max(variance, f32::EPSILON).sqrt(),
+            ..result
+        }
+    }
+}
+
+/// The log-likelihood ratio of an `event` of 1 or 0, whose probability is `usual`, or `faulty` with the fault.
+pub(super) fn evidence(event: Mean, usual: f32, faulty: f32) -> f32 {
+    if event.sum > 0.0 { faulty / usual } else { (1.0 - faulty) / (1.0 - usual) }.ln()
+}

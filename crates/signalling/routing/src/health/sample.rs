@@ -1,0 +1,180 @@
+//! The results of attempts, and their sums.
+
+use primitives::clock::Wall;
+use schema::RoutePolicy;
+
+/// The fewest attempts from which an ASR is judged.
+const MIN_ATTEMPTS: f32 = 20.0;
+/// The fewest calls from which an ACD or PDD is judged.
+const MIN_CALLS: f32 = 10.0;
+/// A figure must miss its limit by this many standard errors (95 % confidence).
+const CONFIDENCE: f32 = 1.64;
+/// A caller needs a moment to notice a false answer, and then hangs up within this time.
+const EARLY_HANGUP_MS: std::ops::Range<u32> = 500..15_000;
+/// An answer after less ringing than this has not rung.
+const MIN_RINGING_MS: u32 = 500;
+/// Two answer times that differ by no more than this come from a timer.
+const UNIFORM_MS: u32 = 100;
+
+/// What has happened to an attempt. An answer is reported at once, because waiting for the hangup would lower the ASR.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Outcome {
+    /// The attempt has got its final response, or has timed out.
+    Completed {
+        /// Whether the response is an answer.
+        is_answered: bool,
+        /// The time until the ringing, the answer or the timeout.
+        pdd_ms: Option<u32>,
+    },
+    /// An answered call has ended.
+    Ended(CallTimes),
+}
+
+/// The phases of an answered call, in milliseconds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CallTimes {
+    /// From the INVITE to the answer.
+    pub answer_ms: u32,
+    /// From the first ringing to the answer.
+    pub ringing_ms: u32,
+    /// From the answer to the hangup.
+    pub talk_ms: u32,
+}
+
+impl CallTimes {
+    /// The phases of a call with these CDR columns.
+    #[must_use]
+    pub fn of(started: Wall, ringing: Option<Wall>, answered: Wall, duration_ms: u64) -> Self {
+        let before_answer = |at: Wall| answered.0.saturating_sub(at.0);
+        let [answer_ms, ringing_ms, talk_ms] = [before_answer(started), ringing.map_or(0, before_answer), duration_ms]
+            .map(|ms| u32::try_from(ms).unwrap_or(u32::MAX));
+        Self { answer_ms, ringing_ms, talk_ms }
+    }
+}
+
+/// Recognises the calls of one trunk and destination that look falsely answered.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AnswerPattern {
+    last_answer_ms: Option<u32>,
+}
+
+impl AnswerPattern {
+    /// Why the next call looks falsely answered, if it does. One such call proves nothing.
+    pub fn sign(&mut self, call: CallTimes) -> Option<&'static str> {
+        if !EARLY_HANGUP_MS.contains(&call.talk_ms) {
+            return None;
+        }
+        let is_uniform =
+            self.last_answer_ms.replace(call.answer_ms).is_some_and(|last| last.abs_diff(call.answer_ms) <= UNIFORM_MS);
+        if call.ringing_ms < MIN_RINGING_MS { Some("no ringing") } else { is_uniform.then_some("uniform answer time") }
+    }
+}
+
+/// A count of events and the sum of their values. Both fade with time.
+#[derive(Clone, Copy, PartialEq, Debug, Default)]
+pub struct Mean {
+    /// The number of events.
+    pub count: f32,
+    pub(super) sum: f32,
+}
+
+impl Mean {
+    pub(super) fn of(value: impl Into<f32>) -> Self {
+        Self { count: 1.0, sum: value.into() }
+    }
+
+    /// The mean value; `None` without events.
+    #[must_use]
+    pub fn value(self) -> Option<f32> {
+        (self.count > 0.0).then(|| self.sum / self.count)
+    }
+
+    /// The mean after adding `weight` events of the `prior` value.
+    pub(super) fn towards(self, prior: f32, weight: f32) -> f32 {
+        (self.sum + prior * weight) / (self.count + weight)
+    }
+
+    pub(super) fn add(&mut self, other: Self, factor: f32) {
+        *self = Self { count: self.count + other.count * factor, sum: self.sum + other.sum * factor };
+    }
+
+    /// Adds an event, and halves the weight of all once there are more than `window`.
+    pub(super) fn slide(&mut self, event: Self, window: f32) {
+        self.add(event, 1.0);
+        if self.count > window {
+            self.add(*self, -0.5);
+        }
+    }
+}
+
+/// The recent results of a trunk for a destination.
+#[derive(Clone, Copy, PartialEq, Debug, Default)]
+pub struct Sample {
+    /// The attempts, and the fraction that was answered.
+    pub answers: Mean,
+    /// The ended calls, and their seconds.
+    pub talk: Mean,
+    /// The post-dial delays in seconds.
+    pub pdd: Mean,
+    /// The ended calls, and the fraction that looks falsely answered.
+    pub false_answers: Mean,
+}
+
+/// A limit of a plan or route that a trunk misses, with the measured figure.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub enum MissedLimit {
+    /// In percent.
+    Asr(f32),
+    /// In seconds.
+    Acd(f32),
+    /// In seconds.
+    Pdd(f32),
+}
+
+impl Sample {
+    pub(super) fn of(outcome: Outcome, pattern: &mut AnswerPattern) -> Self {
+        let seconds = |ms: u32| Mean::of(std::time::Duration::from_millis(ms.into()).as_secs_f32());
+        match outcome {
+            Outcome::Completed { is_answered, pdd_ms } => {
+                Self { answers: Mean::of(is_answered), pdd: pdd_ms.map(seconds).unwrap_or_default(), ..Self::default() }
+            }
+            Outcome::Ended(call) => Self {
+                talk: seconds(call.talk_ms),
+                false_answers: Mean::of(pattern.sign(call).is_some()),
+                ..Self::default()
+            },
+        }
+    }
+
+    pub(super) fn add(&mut self, other: Self, factor: f32) {
+        self.answers.add(other.answers, factor);
+        self.talk.add(other.talk, factor);
+        self.pdd.add(other.pdd, factor);
+        self.false_answers.add(other.false_answers, factor);
+    }
+
+    pub(super) fn is_sufficient(&self) -> bool {
+        self.answers.count >= MIN_ATTEMPTS
+    }
+
+    /// The limit on ASR or ACD that these calls miss beyond doubt.
+    pub(super) fn missed_floor(&self, policy: &RoutePolicy) -> Option<MissedLimit> {
+        let (asr, floor) = (self.answers.value().filter(|_| self.is_sufficient())?, limit(policy.min_asr) / 100.0);
+        if asr + CONFIDENCE * (floor * (1.0 - floor) / self.answers.count).sqrt() < floor {
+            return Some(MissedLimit::Asr(asr * 100.0));
+        }
+        // Short calls end first, so the ACD is too low while many calls are still up.
+        let acd = self.talk.value().filter(|_| self.talk.count >= MIN_CALLS.max(self.answers.sum * 0.9))?;
+        (acd * (1.0 + CONFIDENCE / self.talk.count.sqrt()) < limit(policy.min_acd_seconds))
+            .then_some(MissedLimit::Acd(acd))
+    }
+
+    pub(super) fn missed_ceiling(&self, policy: &RoutePolicy) -> Option<MissedLimit> {
+        policy.max_pdd_seconds.filter(|_| self.pdd.count >= MIN_CALLS)?;
+        self.pdd.value().filter(|pdd| *pdd > limit(policy.max_pdd_seconds)).map(MissedLimit::Pdd)
+    }
+}
+
+fn limit(value: Option<u32>) -> f32 {
+    value.and_then(|value| u16::try_from(value).ok()).map_or(0.0, f32::from)
+}
