@@ -4188,6 +4188,9 @@ pub enum AttemptStage {
     Sent = 0,
     Ringing = 1,
     Completed = 2,
+    /// The call is held back for another second, or is rejected as a loop. Both have `numbers`.
+    Held = 3,
+    Looped = 4,
 }
 impl AttemptStage {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -4199,6 +4202,8 @@ impl AttemptStage {
             Self::Sent => "ATTEMPT_STAGE_SENT",
             Self::Ringing => "ATTEMPT_STAGE_RINGING",
             Self::Completed => "ATTEMPT_STAGE_COMPLETED",
+            Self::Held => "ATTEMPT_STAGE_HELD",
+            Self::Looped => "ATTEMPT_STAGE_LOOPED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -4207,6 +4212,8 @@ impl AttemptStage {
             "ATTEMPT_STAGE_SENT" => Some(Self::Sent),
             "ATTEMPT_STAGE_RINGING" => Some(Self::Ringing),
             "ATTEMPT_STAGE_COMPLETED" => Some(Self::Completed),
+            "ATTEMPT_STAGE_HELD" => Some(Self::Held),
+            "ATTEMPT_STAGE_LOOPED" => Some(Self::Looped),
             _ => None,
         }
     }

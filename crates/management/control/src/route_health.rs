@@ -80,7 +80,7 @@ fn routes(view: &View, quality: &Quality, now: Wall, prefix: Prefix, report: &De
             acd_seconds: sample.talk.value().map(tenths),
             pdd_seconds: sample.pdd.value().map(tenths),
             state: state.to_owned(),
-            reason: verdict.map(|verdict| verdict.to_string()),
+            reason: verdict.filter(|verdict| verdict.name() == state).map(|verdict| verdict.to_string()),
         }
     };
     let mut routes = Vec::from_iter(names.into_iter().filter_map(|name| view.trunk(name)).map(route));

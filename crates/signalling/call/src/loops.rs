@@ -12,12 +12,17 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// How long after its INVITE an attempt may still come back.
-const RETURN_WINDOW: Duration = Duration::from_secs(10);
+const RETURN_WINDOW: Duration = Duration::from_secs(20);
 /// Ringing sooner than this may be the vendor's own, and does not show that the call has arrived.
 const GENUINE_PDD: Duration = Duration::from_secs(1);
-/// How long a call is held before it changes the vendor, and before it is rejected.
-const DIVERT_HOLD: Duration = Duration::from_secs(1);
-const REJECT_HOLD: Duration = Duration::from_secs(3);
+/// How long a call is held before it changes the vendor.
+pub(crate) const HOLD_STEP: Duration = Duration::from_secs(1);
+/// For how many such steps it is held before it is rejected. That outlasts nearly every real PDD.
+const REJECT_STEPS: u8 = 7;
+/// The part of a step in which the call is certainly still held, although its notice has taken time to arrive.
+const CERTAIN_HOLD: Duration = Duration::from_millis(700);
+/// For how long after a rejection further returns are rejected at once, so that failover does not multiply them.
+const LOOP_MEMORY: Duration = Duration::from_secs(10);
 /// For how long two numbers are not held again, once their calls have proved to be independent.
 const INDEPENDENCE: Duration = Duration::from_secs(600);
 /// The most pairs of numbers and attempts that are tracked, and the most attempts per pair.
@@ -29,8 +34,8 @@ const MAX_PER_PAIR: usize = 16;
 pub(crate) enum LoopVerdict {
     /// Route it, but try the trunks with these hashes last.
     Avoid(SmallVec<[u64; 2]>),
-    /// Ask again after this time.
-    Hold(Duration),
+    /// Ask again after [`HOLD_STEP`].
+    Hold,
     Reject,
 }
 
@@ -45,9 +50,12 @@ struct Pending {
 #[derive(Debug, Default)]
 struct NumberPair {
     pending: SmallVec<[Pending; 1]>,
+    /// The call that was held last.
+    held_call: u64,
     held_until: Instant,
-    /// An attempt has progressed during the hold.
-    has_progressed: bool,
+    /// When an attempt last rang or ended.
+    progressed: Instant,
+    looping_until: Instant,
     independent_until: Instant,
 }
 
@@ -65,6 +73,43 @@ struct State {
 #[derive(Debug, Default)]
 pub struct Loops(Mutex<State>);
 
+impl NumberPair {
+    fn note_suspicion(&mut self, now: Instant, notice: AttemptNotice) {
+        if notice.stage() == AttemptStage::Looped {
+            self.looping_until = now + LOOP_MEMORY;
+        } else if now < self.held_until && self.held_call != notice.attempt {
+            self.independent_until = now + INDEPENDENCE;
+        } else {
+            (self.held_call, self.held_until) = (notice.attempt, now + CERTAIN_HOLD);
+        }
+    }
+
+    fn judge(&self, now: Instant, customer: u64, steps: u8) -> LoopVerdict {
+        let pending = || self.pending.iter().filter(|it| now.since(it.sent) < RETURN_WINDOW);
+        let is_second_round = pending().any(|it| it.notice.is_suspected);
+        let may_be_cause = |it: &Pending| {
+            (is_second_round || it.notice.customer == customer) && (!it.has_rung || now.since(it.sent) < GENUINE_PDD)
+        };
+        let is_suspected = now >= self.independent_until
+            && match steps {
+                0 => now < self.held_until || pending().any(may_be_cause),
+                _ => now.since(self.progressed) >= HOLD_STEP * u32::from(steps),
+            };
+        if (now < self.looping_until && pending().next().is_some()) || (is_suspected && steps >= REJECT_STEPS) {
+            LoopVerdict::Reject
+        } else if is_suspected && (steps == 0 || is_second_round) {
+            LoopVerdict::Hold
+        } else {
+            LoopVerdict::Avoid(
+                pending()
+                    .filter(|it| is_suspected || it.notice.customer != customer)
+                    .map(|it| it.notice.trunk)
+                    .collect(),
+            )
+        }
+    }
+}
+
 impl State {
     /// Returns whether the notice concerns a tracked attempt.
     fn apply(&mut self, now: Instant, notice: AttemptNotice) -> bool {
@@ -77,6 +122,9 @@ impl State {
             self.attempts.insert(notice.attempt, notice.numbers);
             return true;
         }
+        if matches!(notice.stage(), AttemptStage::Held | AttemptStage::Looped) {
+            return self.pairs.get_mut(&notice.numbers).map(|pair| pair.note_suspicion(now, notice)).is_some();
+        }
         let Some(pair) = self.attempts.get(&notice.attempt).and_then(|key| self.pairs.get_mut(key)) else {
             return false;
         };
@@ -85,7 +133,7 @@ impl State {
             pair.pending[at].has_rung = true;
         } else {
             pair.pending.remove(at);
-            pair.has_progressed = true;
+            pair.progressed = now;
             self.attempts.remove(&notice.attempt);
         }
         true
@@ -100,7 +148,7 @@ impl State {
             while pair.pending.first().is_some_and(|it| now.since(it.sent) >= RETURN_WINDOW) {
                 self.attempts.remove(&pair.pending.remove(0).notice.attempt);
             }
-            !pair.pending.is_empty() || now < pair.held_until.max(pair.independent_until)
+            !pair.pending.is_empty() || now < pair.looping_until.max(pair.independent_until)
         });
     }
 }
@@ -131,30 +179,14 @@ impl Loops {
         std::mem::replace(&mut self.lock().unsent, has_peers.then(Vec::new)).unwrap_or_default()
     }
 
-    /// Judges a call of `customer` between two `numbers`, on its arrival or after it `was_held`.
-    pub(crate) fn check(&self, now: Instant, numbers: u64, customer: u64, was_held: bool) -> LoopVerdict {
-        let mut state = self.lock();
-        let Some(pair) = state.pairs.get_mut(&numbers) else { return LoopVerdict::Avoid(SmallVec::new()) };
-        if !was_held && now < pair.held_until {
-            pair.independent_until = now + INDEPENDENCE;
+    /// Judges a new `call`, which has been held for `steps` so far.
+    pub(crate) fn check(&self, now: Instant, call: AttemptNotice, steps: u8) -> LoopVerdict {
+        let verdict = self.lock().pairs.get(&call.numbers).map(|pair| pair.judge(now, call.customer, steps));
+        match verdict {
+            Some(LoopVerdict::Hold) => self.note(now, AttemptNotice { stage: AttemptStage::Held.into(), ..call }),
+            Some(LoopVerdict::Reject) => self.note(now, AttemptNotice { stage: AttemptStage::Looped.into(), ..call }),
+            Some(LoopVerdict::Avoid(_)) | None => {}
         }
-        let pending = pair.pending.iter().filter(|it| now.since(it.sent) < RETURN_WINDOW);
-        let is_second_round = pending.clone().any(|it| it.notice.is_suspected);
-        let may_be_cause = |it: &Pending| {
-            (is_second_round || it.notice.customer == customer) && (!it.has_rung || now.since(it.sent) < GENUINE_PDD)
-        };
-        let is_suspected = now >= pair.independent_until
-            && if was_held { !pair.has_progressed } else { pending.clone().any(may_be_cause) };
-        if is_suspected && !was_held {
-            let hold = if is_second_round { REJECT_HOLD } else { DIVERT_HOLD };
-            (pair.held_until, pair.has_progressed) = (now + hold, false);
-            LoopVerdict::Hold(hold)
-        } else if is_suspected && is_second_round {
-            LoopVerdict::Reject
-        } else {
-            LoopVerdict::Avoid(
-                pending.filter(|it| is_suspected || it.notice.customer != customer).map(|it| it.notice.trunk).collect(),
-            )
-        }
+        verdict.unwrap_or(LoopVerdict::Avoid(SmallVec::new()))
     }
 }

@@ -13,7 +13,7 @@ use serde_json::json;
 pub(super) async fn page(cx: Cx) -> Reply {
     let query = RouteHealthQuery { prefix: cx.value("prefix").map(str::to_owned) };
     let found = route_health::list(&cx.view(), &cx.control().quality(), &query)?;
-    let figures = ["Price", "Attempts", "Share", "ASR", "ACD", "PDD"].map(Column::number);
+    let figures = ["Price", "Recent attempts", "Share", "ASR", "ACD", "PDD"].map(Column::number);
     let columns = ["Destination", "Trunk"]
         .map(Column::text)
         .into_iter()
@@ -39,7 +39,7 @@ fn cells(cx: &Cx, route: &RouteHealth) -> Vec<Cell> {
     };
     let state = html! {
         (ui::badge(tone, route.state.replace('_', " ")))
-        @if route.state == "false_answers" {
+        @if matches!(&*route.state, "false_answers" | "blocked") {
             " " a href={ "/vendors/" (segment(&route.trunk)) "/false-answers?prefix=" (segment(&route.prefix)) } { "Calls for a claim" }
         }
         @if let Some(reason) = &route.reason { div { small { (ui::sentence(reason)) } } }

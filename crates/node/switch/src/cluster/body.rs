@@ -16,6 +16,11 @@ pub(crate) trait Wire: Serialize + DeserializeOwned {
     /// `None` if a part of the message is out of range or unknown to this release.
     fn from_protobuf(message: Self::Protobuf) -> Option<Self>;
 
+    /// `false` for a message that is newer than postcard. A peer that is down seems to read only that.
+    fn has_legacy_form(&self) -> bool {
+        true
+    }
+
     /// Completes a value that was read from postcard.
     fn after_postcard(self) -> Self {
         self
@@ -23,8 +28,8 @@ pub(crate) trait Wire: Serialize + DeserializeOwned {
 
     fn encode(self, encoding: Encoding) -> Bytes {
         match encoding {
-            Encoding::Legacy => parcel::encode(&self),
-            Encoding::Protobuf => self.into_protobuf().to_body(),
+            Encoding::Legacy if self.has_legacy_form() => parcel::encode(&self),
+            Encoding::Legacy | Encoding::Protobuf => self.into_protobuf().to_body(),
         }
     }
 

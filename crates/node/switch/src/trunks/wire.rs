@@ -67,6 +67,10 @@ impl Message {
 impl Wire for Message {
     type Protobuf = TrunkMessage;
 
+    fn has_legacy_form(&self) -> bool {
+        !matches!(self, Self::Routes(_))
+    }
+
     fn into_protobuf(self) -> TrunkMessage {
         let message =
             |trunk: &str, content| TrunkMessage { trunk: trunk.to_owned(), content: Some(content), version: 0 };
@@ -112,6 +116,12 @@ impl Wire for Message {
 mod tests {
     use super::*;
     use crate::cluster::body::assert_compatible;
+
+    #[test]
+    fn route_report_can_be_written_for_a_node_that_is_down() {
+        let body = Message::Routes(proto::RouteReport::default()).encode(proto::Encoding::Legacy);
+        assert!(matches!(Message::decode(&body), Some(Message::Routes(_))));
+    }
 
     #[test]
     fn released_messages_keep_their_content_in_protobuf() {

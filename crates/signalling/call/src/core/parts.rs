@@ -22,8 +22,8 @@ pub(crate) struct Setup {
     pub(crate) reliability: Option<Box<Reliability>>,
     /// Why no destination with compatible media could be called.
     pub(crate) unfit: Option<Unfit>,
-    /// The call was held back, because it may be one of ours that a vendor has returned.
-    pub(crate) was_held: bool,
+    /// How often the call was held back, because it may be one of ours that a vendor has returned.
+    pub(crate) held_steps: u8,
     /// That suspicion has changed its route.
     pub(crate) may_be_loop: bool,
 }

@@ -40,13 +40,14 @@ impl Core {
 
     /// Checks whether the call is one of ours that has come back, and moves the vendors that may have returned it to
     /// the end of `plan`.
-    pub(crate) fn check_loop(&mut self, env: &Env<'_>, plan: &mut Plan, was_held: bool) -> Option<LoopVerdict> {
+    pub(crate) fn check_loop(&mut self, env: &Env<'_>, plan: &mut Plan) -> Option<LoopVerdict> {
         // After a takeover, the earlier attempt is the call's own.
         let applies = !plan.emergency && plan.number.is_none() && self.takeover.count == 0;
         let first =
             plan.attempts.iter().find(|it| applies && it.called.starts_with('+') && self.is_wholesale(env, it))?;
         let CustomerId(customer) = self.caller.as_ref()?.source.origin().customer();
-        let verdict = env.settings.loops.check(env.now.mono, numbers(first), customer, was_held);
+        let call = AttemptNotice { numbers: numbers(first), customer, ..self.notice(0, AttemptStage::Held) };
+        let verdict = env.settings.loops.check(env.now.mono, call, self.setup.held_steps);
         if let LoopVerdict::Avoid(vendors) = &verdict
             && !vendors.is_empty()
         {

@@ -106,6 +106,8 @@ impl Core {
         let repeats = attempt.reroutes(failure) || self.is_vendor_refusal(env, attempt, failure);
         let Some(route) = &mut self.setup.route else { return false };
         let why = failure.missed(attempt.rang);
+        // A route's limit counts only the attempts that were sent.
+        route.made = route.made.saturating_sub((attempt.plan.max_attempts.is_some() && attempt.hops.is_empty()).into());
         // A DID may specify a destination for this kind of failure. Otherwise the next attempt calls the same number
         // through another carrier.
         let follows = |next: &Attempt| env.view.stands_in(dialled, &attempt.plan, next, why).unwrap_or(repeats);

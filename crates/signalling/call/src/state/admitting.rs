@@ -39,10 +39,10 @@ impl Admitting {
     }
 
     /// Delays the routing of a call that may be a loop ([`crate::loops`]).
-    pub(super) fn hold(core: &mut Core, env: &Env<'_>, since: Instant, time: Duration) -> State {
-        core.setup.was_held = true;
+    pub(super) fn hold(core: &mut Core, env: &Env<'_>, since: Instant) -> State {
+        core.setup.held_steps += 1;
         core.out.push_back(Effect::Checkpoint(Point::C1));
-        State::Admitting(Self { since, until: env.now.mono + time, inquiry: None })
+        State::Admitting(Self { since, until: env.now.mono + crate::loops::HOLD_STEP, inquiry: None })
     }
 
     /// Requests the caller's channel, unless it needs none or has one from the call's previous node.
@@ -131,7 +131,9 @@ impl Admitting {
                 _ => Clearing::refused(core, env, *code, 21, reason),
             },
             (Event::Timer, Some(_)) if is_late => self.conclude(core, env, None),
-            (Event::Timer, None) if is_late && core.setup.was_held => Calling::plan(core, env, Ok(()), self.since),
+            (Event::Timer, None) if is_late && core.setup.held_steps > 0 => {
+                Calling::plan(core, env, Ok(()), self.since)
+            }
             (Event::Timer, None) if is_late => Clearing::refused(core, env, 503, 41, "trunk did not answer"),
             (Event::Cancelled { .. }, _) => Clearing::ended_early(core, env, None, &Ending::cancelled()),
             (Event::Hangup { reason }, _) => Clearing::refused(core, env, 503, 41, reason),

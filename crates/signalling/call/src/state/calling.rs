@@ -56,8 +56,8 @@ impl Calling {
             };
             return Clearing::refused(core, env, 503, q850, reason);
         }
-        match planned.as_mut().ok().and_then(|plan| core.check_loop(env, plan, core.setup.was_held)) {
-            Some(LoopVerdict::Hold(time)) => return super::Admitting::hold(core, env, since, time),
+        match planned.as_mut().ok().and_then(|plan| core.check_loop(env, plan)) {
+            Some(LoopVerdict::Hold) => return super::Admitting::hold(core, env, since),
             Some(LoopVerdict::Reject) => return Clearing::refused(core, env, 482, 25, "loop through a vendor"),
             Some(LoopVerdict::Avoid(_)) | None => {}
         }

@@ -101,7 +101,7 @@ fn loop_through_the_only_vendor_stops_after_two_rounds_but_simultaneous_calls_pa
         let mut world = market(&TABLES.replace("['alpha', 'beta']", "['alpha']"), trying());
         dial(&mut world, ACME, SECOND / 10);
         dial(&mut world, second, pause);
-        dial(&mut world, third, SECOND * 7 / 2);
+        dial(&mut world, third, SECOND * 8);
         assert_eq!(world.agents[third].seen.finals, finals, "{}", world.trace());
     }
 }
@@ -126,4 +126,36 @@ fn gateway_that_sends_trying_is_alive() {
     assert!(
         world.agents[BETA].is_talking() && !world.node.effects.iter().flatten().any(|(_, effect)| is_timeout(effect))
     );
+}
+
+#[test]
+fn calls_between_the_same_numbers_survive_a_long_pdd_at_one_site_or_two() {
+    for (pause, last_site) in [(SECOND / 2, 1), (SECOND * 3 / 2, 0), (SECOND * 3 / 2, 1)] {
+        let mut slow = trying();
+        slow.rings.push(testkit::agent::Ring::plain(6_000, 180));
+        let mut sites = [(); 2].map(|()| market(&TABLES.replace("['alpha', 'beta']", "['alpha']"), slow.clone()));
+        let calls = [(0, ACME, pause), (0, ACME_LINES[0], pause), (last_site, ACME_LINES[1], SECOND * 9)];
+        sites.iter().for_each(|site| drop(site.node.settings.loops.take_unsent(true)));
+        for (site, line, wait) in calls {
+            sites[site].act(line, |agent, now| agent.call(now, GHANA));
+            for from in (0..wait.as_millis() / 50).flat_map(|_| [0, 1]) {
+                sites[from].run_for(SECOND / 20);
+                let (notices, to) = (sites[from].node.settings.loops.take_unsent(true), &sites[1 - from]);
+                to.node.settings.loops.receive(to.now.mono, &notices);
+            }
+        }
+        assert!(
+            calls.iter().all(|(site, line, _)| sites[*site].agents[*line].seen.finals.is_empty()),
+            "{pause:?}\n{}",
+            sites[last_site].trace()
+        );
+    }
+}
+
+#[test]
+fn full_trunk_uses_up_no_attempt() {
+    let mut world = market(&TABLES.replace("route =", "max_attempts = 1, route ="), Script::default());
+    world.node.policy.full.push("alpha");
+    dial(&mut world, ACME, SECOND * 3);
+    assert!(world.agents[BETA].is_talking(), "{}", world.trace());
 }
