@@ -180,7 +180,8 @@ impl Turn<'_> {
         } else {
             Connectivity::CutOff
         };
-        if permission != SendPermission::Mute {
+        // Right after a stall, the relay reads packets that have waited in its sockets.
+        if permission != SendPermission::Mute || self.here.stall.recent_start(now.mono).is_none() {
             self.here.contexts.with(|cx| self.call.watch_audio(cx, now, quiet, node));
         }
     }
