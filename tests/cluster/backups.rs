@@ -251,8 +251,10 @@ fn backups_and_their_alert_outlive_their_node() {
     wait_until("the removal", EVERYWHERE, || cluster.member("fra-1").cli(&remove).0 == Some(0));
 
     fs::remove_dir_all(lab.path("backups")).expect("the storage is unmounted");
-    cluster.restart("fra-1");
-    cluster.restart("lon-1");
+    for name in ["fra-1", "lon-1"] {
+        cluster.kill(name);
+        cluster.restart(name);
+    }
     wait_until("the alert", EVERYWHERE, || cluster.member("fra-1").metric("tandem_backup_overdue", "") > 0.0);
     assert!(!backs_up(&cluster, "fra-1") && !lab.path("backups").exists());
 }

@@ -97,7 +97,7 @@ fn feed_has_a_file_that_its_removed_writer_could_not_mirror() {
     let mirrors = [reader, other].map(|name| copies(name).join(&series));
     wait_until("the first file is mirrored", WAIT, || mirrors.iter().any(|it| it.join("summary").exists()));
     // A mirror cannot replace its summary while this directory exists.
-    mirrors.iter().for_each(|it| fs::create_dir_all(it.join("new")).expect("writable"));
+    mirrors.iter().for_each(|it| fs::create_dir_all(it.join("summary.part")).expect("writable"));
     let after = |page: &Value| format!("cdrs?after={}", page["next"].as_str().expect("a cursor"));
     let rest = after(&get(&cluster, reader, "cdrs"));
     cluster.wait_revision(cluster.apply(reader, tables(&lab, "", &[(13, ""), (23, "")]).text()), WAIT);
@@ -111,7 +111,7 @@ fn feed_has_a_file_that_its_removed_writer_could_not_mirror() {
     let newest = files.flatten().map(|file| file.file_name()).max().expect("a file");
     for mirror in &mirrors {
         let _ = fs::remove_file(mirror.join(&newest));
-        let _ = fs::remove_dir(mirror.join("new"));
+        let _ = fs::remove_dir(mirror.join("summary.part"));
     }
     let mut removal = (None, String::new());
     wait_until("the node is removed", WAIT, || {

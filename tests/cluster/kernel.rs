@@ -41,14 +41,14 @@ fn with_call(test: impl FnOnce(&mut Cluster<'_>, [&Handset; 2])) {
     test(&mut cluster, [&caller, &callee]);
 }
 
-/// Waits until the owner is fenced and another node takes its call over.
+/// Waits until the owner has lost its shards.
 fn wait_fenced(cluster: &Cluster<'_>) {
     wait_until("the owner is fenced", WAIT, || {
-        OTHERS.iter().any(|other| cluster.member(other).metric("tandem_relay_sessions", "") > 0.0)
+        OTHERS.iter().any(|other| cluster.member(other).sees(OWNER).is_some_and(|node| node["shards_owned"] == 0))
     });
 }
 
-/// Asserts that the parties heard nothing from the end of the owner's lease until a second after the takeover.
+/// Asserts that the parties heard nothing from the end of the owner's lease until a second after it is fenced.
 #[track_caller]
 fn assert_silence(cluster: &Cluster<'_>, parties: [&Handset; 2], failed: Instant) {
     wait_fenced(cluster);
@@ -89,9 +89,11 @@ fn a_paused_node_forwards_nothing_after_its_lease_and_discards_its_backlog() {
         cluster.pause(OWNER);
         assert_silence(cluster, parties, Instant::now());
         let before = parties.map(|party| party.packets().last().expect("it heard the call").sequence);
+        let resumed = Instant::now();
         cluster.resume(OWNER);
-        wait_until("the node has released the call", WAIT, || {
-            cluster.member(OWNER).metric("tandem_relay_sessions", "") == 0.0
+        // No other node reaches the parties, so the owner keeps the call.
+        wait_until("the audio returns", WAIT, || {
+            parties.iter().all(|party| party.packets().last().is_some_and(|it| it.at > resumed + LEASE_AND_MARGIN))
         });
         for (party, before) in parties.into_iter().zip(before) {
             let is_queued = |sequence: u16| (1..=40).contains(&sequence.wrapping_sub(before));
@@ -120,5 +122,25 @@ fn a_fenced_node_forwards_nothing_in_the_kernel() {
         assert!(count(cluster, IN_KERNEL) <= in_kernel, "the kernel forwards without a lease");
         links.iter().for_each(|link| cluster.set_cut(link, false));
         wait_until("the node has released the call", WAIT, || count(cluster, "tandem_relay_sessions") == 0.0);
+    });
+}
+
+#[test]
+fn an_operator_lists_and_ends_the_undecided_call_of_a_paused_node() {
+    with_call(|cluster, _| {
+        cluster.pause(OWNER);
+        let commands = tests::Page::read("operate/lose-a-site.md").commands("Undecided calls");
+        let listed = || cluster.member(OTHERS[0]).cli(&Vec::from_iter(commands[0].split(' ').skip(1))).1;
+        wait_until("the call is undecided", WAIT, || listed().contains("undecided"));
+        let list = listed();
+        let id = list
+            .lines()
+            .find(|line| line.contains("undecided"))
+            .and_then(|line| line.split(' ').next())
+            .expect("an ID");
+        let (status, text) =
+            cluster.member(OTHERS[0]).cli(&Vec::from_iter(commands[1].replace("ID", id).split(' ').skip(1)));
+        assert_eq!(status, Some(0), "{list}{text}");
+        wait_until("the call has ended", WAIT, || !listed().contains("undecided"));
     });
 }

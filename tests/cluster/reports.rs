@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
+use tests::page::Page;
 use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Agent, Lab, Node};
@@ -74,6 +75,14 @@ fn ended_calls_are_reported_and_reconciled_and_a_failed_one_keeps_its_trace_over
         let (_, list) = node.cli(&words);
         assert!(list.contains(&listed.call_id) && !list.contains(&other.call_id), "{command}\n{list}");
     }
+
+    let page = Page::read("routing/wholesale.md");
+    let by_code = node.json(&Vec::from_iter(page.commands("Disputes")[0].split(' ').skip(1)));
+    assert_eq!(by_code["rows"][0]["sip_code"], 200, "{by_code}");
+    let claim =
+        page.commands("False answers").join(" ").replace("http://127.0.0.1:8060", &node.url()).replace("=233", "=44");
+    let (_, claim) = tests::node::send("GET", claim.split('\'').nth(1).expect("a URL"), "text/plain", "");
+    assert!(claim.contains(r#""answered":1"#), "{claim}");
 
     let file = lab.path("alpha.csv");
     fs::write(&file, format!("Start;Number;Seconds;Cost\n{};004420123456;60;0,025\n", answered.started)).unwrap();

@@ -215,10 +215,11 @@ fn survive(trial: Trial) {
     load.run(&cluster, 4 * trial.pace);
     load.pbx.hang_up_all(RECOVERY / 4);
 
-    let expected = exported(&cluster, &collected, &load.answered);
+    // What the crashed node saw of a call is added some time after that call ends, so the files are read each time.
+    let in_files = || exported(&cluster, &collected, &load.answered);
     let holds_all = |name: &str, read: &dyn Fn() -> Amounts| {
-        let is_equal = holds_within(RECOVERY, || read() == expected);
-        assert!(is_equal, "{name} has {} of {} rows\n{}", read().len(), expected.len(), cluster.logs());
+        let is_equal = holds_within(RECOVERY, || read() == in_files());
+        assert!(is_equal, "{name} has {} of {} rows\n{}", read().len(), in_files().len(), cluster.logs());
     };
     holds_all("PostgreSQL", &|| of_table(postgres.psql("SELECT id, sell_amount FROM cdr")));
     holds_all("the HTTP endpoint", &|| of_messages(&receiver.rows()));
@@ -227,6 +228,7 @@ fn survive(trial: Trial) {
         holds_all("ClickHouse", &|| of_table(clickhouse.sql(select)));
         holds_all("Kafka", &|| of_messages(&kafka.rows()));
     }
+    let expected = in_files();
     let charged: i64 = expected.iter().map(|(_, amount)| amount).sum();
     assert!(charged > 0);
     assert_eq!(postgres.psql("SELECT sum(revenue_micros) FROM cdr_totals"), Ok(charged.to_string()));

@@ -18,3 +18,5 @@ pub(crate) fn allow(trunk: Option<&Arc<Trunk>>) -> &'static str {
     let refuses = trunk.is_some_and(|trunk| trunk.refer == Referral::Refuse);
     if refuses { ALLOW.trim_end_matches(", REFER") } else { ALLOW }
 }
+/// The reason phrase of a 603 for a call that a network has blocked (ATIS-1000099).
+pub(crate) const NETWORK_BLOCKED: &[u8] = b"Network Blocked";

@@ -332,7 +332,9 @@ impl Core {
     pub(crate) fn reply_as(&mut self, server: u32, code: u16, phrase: &[u8], tag: &str) -> Option<Builder> {
         let request = self.tx.server(server)?.request.as_ref()?;
         // A peer's phrase may name it. That of a blocked call is prescribed (ATIS-1000099).
-        let is_shown = |phrase: &&str| !self.media.hides_peers || phrase.eq_ignore_ascii_case("Network Blocked");
+        let is_shown = |phrase: &&str| {
+            !self.media.hides_peers || phrase.as_bytes().eq_ignore_ascii_case(crate::capabilities::NETWORK_BLOCKED)
+        };
         let phrase = std::str::from_utf8(phrase).ok().filter(|phrase| !phrase.is_empty()).filter(is_shown);
         if tag.is_empty() && code > 100 && request.to_tag().is_none() {
             // The tag routes the ACK back to this call.

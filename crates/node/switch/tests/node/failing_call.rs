@@ -157,15 +157,15 @@ async fn a_call_that_panics_where_another_node_has_it_is_forgotten_without_a_wor
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_record_of_a_call_that_is_given_up_is_closed_by_a_node_alone() {
+async fn a_call_that_panics_after_its_handover_leaves_the_cdr_to_its_new_node() {
     let (caller, callee) = (Peer::bind(53).await, Peer::bind(54).await);
     let bench = Bench::start(53, 41_440, Vec::new(), &tables(&caller, callee.address)).await;
     talk(&bench, &caller, &callee).await;
     let (_, call) = bench.node.parts().calls.directory.some(1).pop().expect("a call");
     assert!(call.cast(CallMessage::Move(Move::Left)));
     fail_the_call(&bench).await;
-    until("its CDR is closed", || !finals(&bench).is_empty()).await;
-    assert_eq!(finals(&bench).len(), 1);
+    until("it is discarded", || bench.node.parts().calls.directory.is_empty()).await;
+    assert_eq!((finals(&bench).len(), bench.node.parts().cdr.observations_len()), (0, 0));
     bench.stop().await;
 }
 

@@ -236,7 +236,10 @@ impl<'a> TopologyHiding<'a> {
     fn withholds(&self, message: &Message, name: Name, text: &[u8]) -> bool {
         let Some(allowed) = self.allowed else { return false };
         let is_redress = match message.code() {
-            Some(603) => name == Name::Reason && message.reason_phrase().eq_ignore_ascii_case(b"Network Blocked"),
+            Some(603) => {
+                name == Name::Reason
+                    && message.reason_phrase().eq_ignore_ascii_case(crate::capabilities::NETWORK_BLOCKED)
+            }
             Some(608) => text.eq_ignore_ascii_case(b"Call-Info"),
             _ => false,
         };

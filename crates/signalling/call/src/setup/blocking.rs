@@ -1,12 +1,10 @@
 //! `603 Network Blocked` (ATIS-1000099): tells a caller that a network blocked its call, and where to object.
 
+use crate::capabilities::NETWORK_BLOCKED;
 use crate::context::Env;
 use crate::core::Core;
 use schema::E164;
 use sip::Message;
-
-/// The reason phrase, which distinguishes the response from a callee's `603 Decline`.
-pub(crate) const NETWORK_BLOCKED: &[u8] = b"Network Blocked";
 
 /// Whether a response says that a network blocked the call. It must reach the caller, and the call must not be routed
 /// around the block.

@@ -28,7 +28,7 @@ pub(crate) fn refuse(core: &mut Core, env: &Env<'_>, code: u16, q850: u16) {
 pub(crate) fn refuse_as(core: &mut Core, env: &Env<'_>, code: u16, phrase: &[u8], q850: u16) {
     let Some(server) = core.caller.as_ref().map(|caller| caller.server) else { return };
     let blocked = blocking::reason(core, env, code);
-    let phrase = if blocked.is_some() { blocking::NETWORK_BLOCKED } else { phrase };
+    let phrase = if blocked.is_some() { crate::capabilities::NETWORK_BLOCKED } else { phrase };
     let Some(mut reply) = core.reply_as(server, code, phrase, "") else { return };
     match blocked {
         Some(reason) => reply.add(Name::Reason, reason),

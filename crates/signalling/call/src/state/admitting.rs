@@ -39,7 +39,7 @@ impl Admitting {
     }
 
     /// Delays the routing of a call that may be a loop ([`crate::loops`]).
-    pub(super) fn hold(core: &mut Core, env: &Env<'_>, since: Instant) -> State {
+    fn hold(core: &mut Core, env: &Env<'_>, since: Instant) -> State {
         core.setup.held_steps += 1;
         core.out.push_back(Effect::Checkpoint(Point::C1));
         State::Admitting(Self { since, until: env.now.mono + crate::loops::HOLD_STEP, inquiry: None })
@@ -65,7 +65,7 @@ impl Admitting {
         }
         let Some(caller) = &core.caller else { return State::Over };
         if has_joined || caller.emergency || caller.is_callback() || env.view.may_be_emergency(&caller.called) {
-            return Calling::plan(core, env, Ok(()), self.since);
+            return Calling::plan(core, env, Ok(()), self.since, Self::hold);
         }
         portability::read_invite(core, env);
         let missing = shaken::missing_certificates(core, env);
@@ -92,7 +92,7 @@ impl Admitting {
     fn look_up(self, core: &mut Core, env: &Env<'_>) -> State {
         match core.caller.as_deref().and_then(|caller| lookups::next(core, env, caller)) {
             Some(request) => self.wait(core, env, request.timeout(), Inquiry::Lookup(request)),
-            None => Calling::plan(core, env, Ok(()), self.since),
+            None => Calling::plan(core, env, Ok(()), self.since, Self::hold),
         }
     }
 
@@ -123,7 +123,7 @@ impl Admitting {
                 Self::enter(core, env, self.since)
             }
             (Event::Admitted(Ok(())), None) => self.inquire(core, env),
-            (Event::Admitted(result), None) => Calling::plan(core, env, result, self.since),
+            (Event::Admitted(result), None) => Calling::plan(core, env, result, self.since, Self::hold),
             (Event::Replied(id, reply), Some(awaited)) if id == awaited => self.conclude(core, env, Some(*reply)),
             (Event::Replied(_, ref reply), None) if let Reply::Join(code, reason) = &**reply => match code {
                 0 if core.resources.is_waiting() => State::Admitting(self),
@@ -132,7 +132,7 @@ impl Admitting {
             },
             (Event::Timer, Some(_)) if is_late => self.conclude(core, env, None),
             (Event::Timer, None) if is_late && core.setup.held_steps > 0 => {
-                Calling::plan(core, env, Ok(()), self.since)
+                Calling::plan(core, env, Ok(()), self.since, Self::hold)
             }
             (Event::Timer, None) if is_late => Clearing::refused(core, env, 503, 41, "trunk did not answer"),
             (Event::Cancelled { .. }, _) => Clearing::ended_early(core, env, None, &Ending::cancelled()),

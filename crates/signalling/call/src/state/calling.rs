@@ -39,8 +39,15 @@ impl Calling {
     }
 
     /// Routes the call and requests the first egress channel. `admitted` is the result for the ingress channel; only an
-    /// emergency call continues without one. The caller has been waiting since `since`.
-    pub(crate) fn plan(core: &mut Core, env: &Env<'_>, admitted: Result<(), Refused>, since: Instant) -> State {
+    /// emergency call continues without one. The caller has been waiting since `since`. `hold` delays a call that
+    /// may be a loop.
+    pub(crate) fn plan(
+        core: &mut Core,
+        env: &Env<'_>,
+        admitted: Result<(), Refused>,
+        since: Instant,
+        hold: fn(&mut Core, &Env<'_>, Instant) -> State,
+    ) -> State {
         let (seed, joined) = (core.rng.next(), crate::bridge::plan(core));
         let Some(caller) = &mut core.caller else { return State::Over };
         let mut planned = joined.map_or_else(|| gate::plan(env, caller, seed), Ok);
@@ -57,7 +64,7 @@ impl Calling {
             return Clearing::refused(core, env, 503, q850, reason);
         }
         match planned.as_mut().ok().and_then(|plan| core.check_loop(env, plan)) {
-            Some(LoopVerdict::Hold) => return super::Admitting::hold(core, env, since),
+            Some(LoopVerdict::Hold) => return hold(core, env, since),
             Some(LoopVerdict::Reject) => return Clearing::refused(core, env, 482, 25, "loop through a vendor"),
             Some(LoopVerdict::Avoid(_)) | None => {}
         }
