@@ -118,7 +118,7 @@ fn queue_has_only_agents_and_rooms_of_its_account() {
 fn names_and_numbers_in_an_accounts_rows_declare_what_they_refer_to() {
     // Keys, headers, announcements, zones and signing keys have no owner, and a seller is another account by design.
     let exempt = "name number no_credit unknown_number not_allowed low_balance ringback hold record_notice group sign \
-                  seller series headers";
+                  seller series headers pass_headers";
     for column in ROWS.into_iter().flat_map(|row| key(row).kind().section().all_columns()) {
         let may_refer =
             column.label == "name" || column.label.ends_with(" names") || column.value.format == Some("e164");
