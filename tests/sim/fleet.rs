@@ -157,8 +157,9 @@ impl NodeSlot {
             kept_for: Duration::ZERO,
             percent: 0,
         };
+        // No backup is taken, but nodes tell each other the path, so it must be the same in each run.
         let backup =
-            backups::Config { directory: Some(data_dir.join("backups")), every_hours: 0, ..Default::default() };
+            backups::Config { directory: Some("/nonexistent/backups".into()), every_hours: 0, ..Default::default() };
         let options = ServiceOptions {
             machine: Arc::new(Machine::new(data_dir)),
             history: cdr_store::Options {
