@@ -1,8 +1,8 @@
 //! Detects a call that a vendor has sent back to us through other carriers.
 //!
-//! No header survives that trip, so only the two numbers identify the call, and a call centre repeats those too. The
-//! difference is causal. While the returning call is held back, a loop stands still: the earlier attempt cannot ring,
-//! and no further call arrives. The first suspicion only changes the vendor, so a wrong one costs no call.
+//! No header survives that trip, so only the two numbers identify the call, and a call centre repeats those too. To
+//! distinguish the two, a suspected call is delayed. In a loop, the earlier attempt then does not ring and no further
+//! call arrives. The first suspicion only changes the vendor, so a false positive loses no call.
 
 use primitives::clock::Instant;
 use proto::{AttemptNotice, AttemptStage};
