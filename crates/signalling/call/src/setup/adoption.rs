@@ -90,12 +90,7 @@ impl Adoption {
             return Adopted::No(Box::new(self.attempt));
         }
         for (FormerDialog { leg, invite_seq, .. }, client) in self.dialogs.iter_mut().filter(|it| it.1.is_none()) {
-            let is_cancelling = |it: &Client| {
-                let sent = it.sent().and_then(|bytes| Message::parse(bytes).ok());
-                it.method == Method::Cancel
-                    && it.is_needed()
-                    && sent.is_some_and(|it| it.call_id() == leg.dialog.call_id())
-            };
+            let is_cancelling = |it: &Client| it.method == Method::Cancel && is_outstanding_on(it, leg);
             if !core.tx.clients.iter().any(|it| is_cancelling(it))
                 && let Ok(offer) = offer::write(core, env, &mut self.attempt)
             {
@@ -117,6 +112,12 @@ impl Adoption {
             end_early(core, env, dialog.leg.clone());
         }
     }
+}
+
+/// Whether `client` is a request with the Call-ID of `leg` that has no final response yet.
+fn is_outstanding_on(client: &Client, leg: &Leg) -> bool {
+    let sent = client.sent().and_then(|bytes| Message::parse(bytes).ok());
+    client.is_needed() && sent.is_some_and(|it| it.call_id() == leg.dialog.call_id())
 }
 
 /// Sends the ACK and the re-INVITE, and returns the latter's transaction.
@@ -145,6 +146,9 @@ fn connect(
     message: Box<Message>,
 ) -> Option<Answer> {
     let FormerDialog { mut leg, caller_tag, .. } = former;
+// The previous node's INVITE has led to this dialog. If it stayed abandoned, the next takeover would cancel it
+// again, and a retransmission of its 2xx would be released with a BYE.
+core.tx.clients.retain(|it| it.purpose != Purpose::Abandoned || it.outline.is_within || !is_outstanding_on(it, &leg));
     (attempt.call_id, attempt.tag) = (leg.dialog.call_id().into(), leg.dialog.local_tag().into());
     let caller = core.caller.as_mut()?;
     // After early media, the caller ignores the SDP of a 2xx in that dialog. So its ACK must not count as a move.

@@ -486,3 +486,17 @@ fn a_callee_that_has_answered_the_failed_node_is_kept() {
     assert_eq!(initial(&world, BOB).call_id(), first.call_id(), "{}", world.trace());
     assert_eq!(Vec::from_iter(world.node.rows.iter().map(|row| &*row.egress_call_id)), [first.call_id()]);
 }
+
+#[test]
+fn a_kept_callee_is_not_cancelled_again_by_the_next_takeover() {
+    let mut world = calling(Script::default(), vec![answering_after(1_000)]);
+    world.run_for(Duration::from_millis(500));
+    world.node.is_dead = true;
+    for _ in 0..2 {
+        world.run_for(SECOND);
+        world.fail_over(SECOND);
+        world.run_for(SECOND);
+    }
+    assert_eq!(world.trace().matches("CANCEL sip:").count(), 1, "{}", world.trace());
+    assert!(world.agents[ALICE].is_talking() && world.agents[BOB].is_talking(), "{}", world.trace());
+}
