@@ -92,20 +92,20 @@ fn encode(row: &Row, origin: Option<&Origin>, is_booked: bool) -> postcard::Resu
         extension.to_mut().terms = Some(terms);
     }
     let has_extension = *extension != Extension::default();
-    let mut bytes = postcard::to_extend(row, Vec::with_capacity(TYPICAL))?;
+    let mut bytes = postcard::to_io(row, Vec::with_capacity(TYPICAL))?;
     if origin.is_some() || row.deal.is_some() || has_extension {
-        bytes = postcard::to_extend(origin.unwrap_or(&Origin::own()), bytes)?;
+        bytes = postcard::to_io(origin.unwrap_or(&Origin::own()), bytes)?;
     }
     match &row.deal {
-        Some(deal) => bytes = postcard::to_extend(deal, bytes)?,
-        None if has_extension => bytes = postcard::to_extend(&no_deal(), bytes)?,
+        Some(deal) => bytes = postcard::to_io(deal, bytes)?,
+        None if has_extension => bytes = postcard::to_io(&no_deal(), bytes)?,
         None => {}
     }
     if is_booked || has_extension {
-        bytes = postcard::to_extend(&is_booked, bytes)?;
+        bytes = postcard::to_io(&is_booked, bytes)?;
     }
     if has_extension {
-        bytes = postcard::to_extend(&Block(&*extension), bytes)?;
+        bytes = postcard::to_io(&Block(&*extension), bytes)?;
     }
     Ok(bytes)
 }

@@ -468,7 +468,7 @@ pub(crate) fn number_of(value: &[u8]) -> u64 {
 fn encode(number: u64, synced: u64, changes: &[Op]) -> Result<Bytes, Error> {
     let mut entry = Vec::with_capacity(HEAD + FRAMING + changes.iter().map(Op::size).sum::<usize>());
     entry.extend([0; HEAD]);
-    let mut entry = postcard::to_extend(&(number, synced, changes), entry).map_err(failed)?;
+    let mut entry = postcard::to_io(&(number, synced, changes), entry).map_err(failed)?;
     let length = u32::try_from(entry.len() - HEAD).map_err(failed)?;
     let sum = crc32fast::hash(&entry[HEAD..]);
     entry[..4].copy_from_slice(&length.to_le_bytes());

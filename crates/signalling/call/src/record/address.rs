@@ -5,9 +5,13 @@ use std::net::{IpAddr, SocketAddr};
 /// Empty for no address, or for that of a local party.
 pub(crate) fn pack(address: Option<SocketAddr>) -> Vec<u8> {
     let Some(address) = address.filter(|it| !it.ip().is_unspecified()) else { return Vec::new() };
+    let [high, low] = address.port().to_be_bytes();
     match address.ip().to_canonical() {
-        IpAddr::V4(ip) => [&ip.octets()[..], &address.port().to_be_bytes()].concat(),
-        IpAddr::V6(ip) => [&ip.octets()[..], &address.port().to_be_bytes()].concat(),
+        IpAddr::V4(ip) => {
+            let [a, b, c, d] = ip.octets();
+            vec![a, b, c, d, high, low]
+        }
+        IpAddr::V6(ip) => [&ip.octets()[..], &[high, low]].concat(),
     }
 }
 

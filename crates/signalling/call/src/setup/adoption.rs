@@ -146,9 +146,11 @@ fn connect(
     message: Box<Message>,
 ) -> Option<Answer> {
     let FormerDialog { mut leg, caller_tag, .. } = former;
-// The previous node's INVITE has led to this dialog. If it stayed abandoned, the next takeover would cancel it
-// again, and a retransmission of its 2xx would be released with a BYE.
-core.tx.clients.retain(|it| it.purpose != Purpose::Abandoned || it.outline.is_within || !is_outstanding_on(it, &leg));
+    // The previous node's INVITE has led to this dialog. If it stayed abandoned, the next takeover would cancel it
+    // again, and a retransmission of its 2xx would be released with a BYE.
+    core.tx
+        .clients
+        .retain(|it| it.purpose != Purpose::Abandoned || it.outline.is_within || !is_outstanding_on(it, &leg));
     (attempt.call_id, attempt.tag) = (leg.dialog.call_id().into(), leg.dialog.local_tag().into());
     let caller = core.caller.as_mut()?;
     // After early media, the caller ignores the SDP of a 2xx in that dialog. So its ACK must not count as a move.
