@@ -175,6 +175,10 @@ fn party(party: &InvoiceParty) -> Party {
 }
 
 fn facts(invoice: &Invoice) -> Vec<(&'static str, String)> {
+    let of_calls = || invoice.lines.iter().filter(|_| !invoice.is_credit_note());
+    let calls: u64 = of_calls().filter_map(|line| line.calls).sum();
+    let seconds: u64 = of_calls().filter_map(|line| line.billed_seconds).sum();
+    let if_any = |text: String| if calls > 0 { text } else { String::new() };
     let facts = [
         ("Date", invoice.date.clone()),
         ("Due", invoice.due.clone().unwrap_or_default()),
@@ -184,6 +188,9 @@ fn facts(invoice: &Invoice) -> Vec<(&'static str, String)> {
         ("Time zone", invoice.timezone.clone()),
         ("Account", invoice.account.clone()),
         ("Your reference", invoice.customer.reference.clone().unwrap_or_default()),
+        ("Calls", if_any(calls.to_string())),
+        ("Minutes", if_any(format!("{}.{:02}", seconds / 60, (seconds % 60 * 100 + 30) / 60))),
+        ("Total", format!("{} {}", invoice.total, invoice.currency)),
     ];
     facts.into_iter().filter(|(_, value)| !value.is_empty()).collect()
 }

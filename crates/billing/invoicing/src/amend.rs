@@ -96,14 +96,12 @@ impl Billing<'_> {
             return Ok((Invoice::CREDIT_NOTE, writer.amended.changes.remove(0)));
         }
         // It is dated with its last call, so that the invoice for those calls has it if that is still to come.
-        let is_open = |day: &Day| {
-            self.first_day() <= Some(*day) && self.history.invoices().all(|(_, billed)| billed.period.last < *day)
-        };
+        let is_open = |day: &Day| self.first_day() <= Some(*day) && self.history.closed_through() < Some(*day);
         let day = body.rerated.last().map(|it| it.day).filter(is_open).unwrap_or(self.today());
         let (id, item) = (format!("rerating-{}", self.history.sequence()), Item::Adjustment { reason });
-        let (account, amount) = (self.account.name.clone(), Money::ZERO - difference);
-        let entry = LedgerEntry { account, day, id, at: Some(self.now.0), amount, item };
-        Ok(("adjustment", self.history.append(&self.account.name, None, &body, vec![entry])))
+        let (book, amount) = (self.side.book_name(&self.account.name), Money::ZERO - difference);
+        let entry = LedgerEntry { account: book.clone(), day, id, at: Some(self.now.0), amount, item };
+        Ok(("adjustment", self.history.append(&book, None, &body, vec![entry])))
     }
 
     /// What is left of an invoice that is not cancelled.

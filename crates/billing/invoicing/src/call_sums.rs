@@ -1,6 +1,6 @@
 //! Sums an account's calls into the lines of an invoice.
 
-use crate::calls::{Calls, Usage, label};
+use crate::calls::{Calls, Usage, country, label};
 use crate::invoice::InvoiceUnit;
 use crate::period::Period;
 use crate::sheet::Line;
@@ -9,24 +9,43 @@ use cdr::Cdr;
 use ledger::credit::Money;
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
-use schema::Currency;
+use schema::{Country, Currency};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::{AddAssign, Range};
 
-/// The most destinations and rates with a line of their own. The cheaper ones share a line per rate, and beyond as many
-/// rates one line.
-const MAX_DESTINATIONS: usize = 200;
-/// The most destinations and rates that are summed separately, which bounds the memory per account.
-const MAX_GROUPS: usize = 5_000;
+/// The most lines for calls, with which an invoice still fits into one Raft entry.
+const MAX_CALL_LINES: usize = 5_000;
+
+/// What has a line of its own. Calls get the finest detail that stays within [`MAX_CALL_LINES`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Detail {
+    Rate,
+    Destination,
+    Country,
+}
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Group {
-    /// Empty for several destinations.
-    label: Box<str>,
+pub(crate) struct Group {
+    pub(crate) label: Box<str>,
     class: Class,
     /// The price per minute in the account's currency; `None` for several.
-    rate: Option<Decimal>,
+    pub(crate) rate: Option<Decimal>,
+    country: Option<Country>,
+    is_inbound: bool,
+}
+
+impl Group {
+    fn reduced_to(self, detail: Detail) -> Self {
+        let label = match (detail, self.country) {
+            (Detail::Rate, _) => return self,
+            (Detail::Destination, _) => self.label,
+            (Detail::Country, _) if self.is_inbound => "Inbound calls".into(),
+            (Detail::Country, Some(country)) => format!("Calls to {}", country.name()).into(),
+            (Detail::Country, None) => "Calls to global networks and short codes".into(),
+        };
+        Self { label, rate: None, ..self }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -59,6 +78,7 @@ pub struct CallSums {
     /// The part of the scope's span that has been read.
     pub(crate) read: Range<Wall>,
     groups: BTreeMap<Group, Sum>,
+    detail: Detail,
     /// The charges of the calls that each bundle covers.
     pub(crate) bundled: BTreeMap<(String, Class), Money>,
     /// The number of answered outbound calls without a price.
@@ -68,19 +88,21 @@ pub struct CallSums {
 impl CallSums {
     pub(crate) fn new(scope: Scope) -> Self {
         let read = scope.span.start..scope.span.start;
-        Self { scope, read, groups: BTreeMap::new(), bundled: BTreeMap::new(), unpriced: 0 }
+        Self { scope, read, groups: BTreeMap::new(), detail: Detail::Rate, bundled: BTreeMap::new(), unpriced: 0 }
     }
 
     pub(crate) fn add(&mut self, calls: &Calls<'_>, row: &Cdr) {
-        self.unpriced += u64::from(row.customer() == calls.account && row.is_unpriced());
+        self.unpriced += u64::from(calls.lacks_price(row));
         for (charge, usage) in calls.charges(row) {
             let class = self.scope.split.class(self.scope.period, row.ended(), &charge);
-            let mut group = Group { label: label(&charge).into(), class, rate: Some(calls.rate(row, &charge)) };
-            if self.groups.len() >= MAX_GROUPS && !self.groups.contains_key(&group) {
-                group = Group { label: Box::default(), class, rate: None };
-            }
-            *self.groups.entry(group).or_default() +=
+            let (label, rate) = (label(&charge).into(), Some(calls.rate(row, &charge)));
+            let group = Group { label, class, rate, country: country(&charge), is_inbound: charge.role.is_inbound() };
+            *self.groups.entry(group.reduced_to(self.detail)).or_default() +=
                 Sum { usage, continued: (charge.is_continued() && !row.is_correction()).into() };
+            while self.groups.len() > MAX_CALL_LINES && self.detail != Detail::Country {
+                self.detail = if self.detail == Detail::Rate { Detail::Destination } else { Detail::Country };
+                self.groups = self.merged(|group| group.reduced_to(self.detail));
+            }
             if let Some(bundle) = charge.bundle() {
                 *self.bundled.entry((bundle.to_owned(), class)).or_default() += usage.amount;
             }
@@ -111,27 +133,29 @@ impl CallSums {
         sum_of(self.groups.values().map(|sum| sum.usage))
     }
 
-    /// A line per destination, rate and class, the dearest first.
-    pub(crate) fn lines(&self) -> Vec<Line> {
-        let (named, rest) = dearest(self.groups.clone(), |group| Group { label: Box::default(), ..group });
-        let (rated, rest) = dearest(rest, |group| Group { rate: None, ..group });
-        let line = |(group, sum): (Group, Sum)| {
-            let label = if group.label.is_empty() { "Calls to other destinations" } else { &*group.label };
-            let usage = Usage { calls: sum.usage.calls - sum.continued, ..sum.usage };
-            call_line("calls", label, group.class, usage, group.rate)
-        };
-        named.into_iter().chain(rated).chain(rest).map(line).collect()
+    fn merged(&self, coarser: impl Fn(Group) -> Group) -> BTreeMap<Group, Sum> {
+        let mut merged = BTreeMap::<Group, Sum>::new();
+        for (group, sum) in &self.groups {
+            *merged.entry(coarser(group.clone())).or_default() += *sum;
+        }
+        merged
     }
-}
 
-/// The dearest groups, and the others after `merge` has made their keys coarser.
-fn dearest(groups: BTreeMap<Group, Sum>, merge: fn(Group) -> Group) -> (Vec<(Group, Sum)>, BTreeMap<Group, Sum>) {
-    let (mut groups, mut rest) = (Vec::from_iter(groups), BTreeMap::<Group, Sum>::new());
-    groups.sort_by_key(|(_, sum)| Reverse(sum.usage.amount));
-    for (group, sum) in groups.split_off(groups.len().min(MAX_DESTINATIONS)) {
-        *rest.entry(merge(group)).or_default() += sum;
+    /// The calls by destination, rate and class, the dearest first.
+    pub(crate) fn destinations(&self) -> Vec<(Group, Usage)> {
+        let groups = self.merged(|group| Group { country: None, ..group }).into_iter();
+        let mut all = Vec::from_iter(
+            groups.map(|(group, sum)| (group, Usage { calls: sum.usage.calls - sum.continued, ..sum.usage })),
+        );
+        all.sort_by_key(|(_, usage)| Reverse(usage.amount));
+        all
     }
-    (groups, rest)
+
+    /// A line for each of [`Self::destinations`].
+    pub(crate) fn lines(&self) -> Vec<Line> {
+        let line = |(group, usage): (Group, Usage)| call_line("calls", &group.label, group.class, usage, group.rate);
+        self.destinations().into_iter().map(line).collect()
+    }
 }
 
 pub(crate) fn sum_of(parts: impl Iterator<Item = Usage>) -> Usage {

@@ -1,13 +1,32 @@
-//! Reads the charges that one account pays from the CDR store.
+//! Reads the charges that one account pays or is owed from the CDR store.
 
 use cdr::{Cdr, Charge, Column, Dimension, Filter, Group, Outcome, Store, TotalsQuery};
 use ledger::credit::Money;
 use primitives::clock::Wall;
-use rating::Role;
 use rust_decimal::Decimal;
 use schema::{Currency, Tables};
 use serde::{Deserialize, Serialize};
 use std::ops::{AddAssign, Range, Sub};
+
+/// Which of an account's two balances is meant.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Side {
+    /// The one for the calls that it pays.
+    Customer,
+    /// The one for the calls that it carries.
+    Vendor,
+}
+
+impl Side {
+    /// The name under which the ledger keeps this balance, its entries and its billing records.
+    #[must_use]
+    pub fn book_name(self, account: &str) -> schema::Name {
+        match self {
+            Self::Customer => account.into(),
+            Self::Vendor => ledger::vendor::book_name(account),
+        }
+    }
+}
 
 /// A sum of call charges.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -35,24 +54,34 @@ impl Sub for Usage {
 
 /// The name under which a charge is summed on an invoice.
 pub(crate) fn label(charge: &Charge) -> String {
-    match (charge.role == Role::Called, charge.destination.as_str()) {
+    match (charge.role.is_inbound(), charge.destination.as_str()) {
         (true, "") => "Inbound calls".to_owned(),
         (true, name) => format!("Inbound calls: {name}"),
         (false, "") if charge.prefix.is_empty() => "Calls".to_owned(),
         // A North American deck has a prefix per exchange, which is no destination to a customer.
         (false, "") if charge.prefix.starts_with('1') => "Calls to North America".to_owned(),
-        (false, "") => format!("Calls to +{}", charge.prefix),
+        (false, "") => match country(charge) {
+            Some(country) => format!("Calls to +{} ({})", charge.prefix, country.name()),
+            None => format!("Calls to +{}", charge.prefix),
+        },
         (false, name) => format!("Calls to {name}"),
     }
 }
 
-/// The calls that an account pays for.
+/// The country of a charge's rate.
+pub(crate) fn country(charge: &Charge) -> Option<schema::Country> {
+    let is_short_code = charge.terms.as_ref().is_some_and(|terms| terms.short_code);
+    schema::Country::of(schema::Prefix::leading(&charge.prefix)).filter(|_| !is_short_code)
+}
+
+/// The calls that are charged to one balance.
 #[derive(Clone, Copy)]
 pub(crate) struct Calls<'a> {
     pub(crate) store: &'a dyn Store,
     pub(crate) tables: &'a Tables,
     pub(crate) account: &'a str,
     pub(crate) currency: Currency,
+    pub(crate) side: Side,
 }
 
 impl Calls<'_> {
@@ -65,6 +94,18 @@ impl Calls<'_> {
         };
         let is_recorded = charge.terms.is_some() && currency == charge.currency;
         if is_recorded { charge.exchange_rate() } else { of_tables() }.unwrap_or(Decimal::ONE)
+    }
+
+    /// Whether a row is an answered outbound call that should have been charged to the balance.
+    pub(crate) fn lacks_price(&self, row: &Cdr) -> bool {
+        match self.side {
+            Side::Customer => row.customer() == self.account && row.is_unpriced(),
+            Side::Vendor => {
+                row.get(Column::EgressAccount) == self.account
+                    && row.get(Column::BuyAmount).is_empty()
+                    && matches!(row.get(Column::Direction), "outbound" | "forwarded")
+            }
+        }
     }
 
     /// A charge's price per minute in the account's currency.
@@ -87,15 +128,17 @@ impl Calls<'_> {
         span: &Range<Wall>,
         visit: impl FnMut(&Cdr) -> Result<(), E>,
     ) -> Result<(), E> {
-        let (since, until, payer) = (Some(span.start), Some(span.end), Some(self.account.to_owned()));
-        let filter = Filter { since, until, payer, outcome: Some(Outcome::Answered), ..Filter::default() };
+        let on = |side: Side| (self.side == side).then(|| self.account.to_owned());
+        let (since, until, payer, vendor) = (Some(span.start), Some(span.end), on(Side::Customer), on(Side::Vendor));
+        let filter = Filter { since, until, payer, vendor, outcome: Some(Outcome::Answered), ..Filter::default() };
         cdr::scan(self.store, filter, visit)
     }
 
-    /// The charges of a row that the account pays, each with its amount in the account's currency.
+    /// The charges of a row that go to the balance, each with its amount in the account's currency.
     pub(crate) fn charges(&self, row: &Cdr) -> impl Iterator<Item = (Charge, Usage)> {
-        let all = row.other_charges().into_iter().chain(row.sell_charge());
-        all.filter(move |charge| charge.account == self.account && charge.pays()).map(move |charge| {
+        let pays = self.side == Side::Customer;
+        let all = row.other_charges().into_iter().chain(if pays { row.sell_charge() } else { row.buy_charge() });
+        all.filter(move |charge| charge.account == self.account && charge.pays() == pays).map(move |charge| {
             let amount = match charge.terms {
                 Some(_) => Money(charge.posted().0.0),
                 None => {
@@ -108,26 +151,30 @@ impl Calls<'_> {
     }
 
     /// The sum of the calls that ended in `span`. It comes from the store's rollups unless an older release left a
-    /// charge in another currency, because those are converted one by one.
+    /// charge in another currency, because those are converted one by one. For a vendor, only the amount is known.
     pub(crate) fn total(&self, span: &Range<Wall>) -> Result<Usage, cdr::Error> {
         let mut sum = Usage::default();
         if span.is_empty() {
             return Ok(sum);
         }
-        let (only, by) = (vec![(Dimension::Payer, self.account.to_owned())], vec![Dimension::Currency]);
+        let party = if self.side == Side::Customer { Dimension::Payer } else { Dimension::Vendor };
+        let usage = |Group { measures, .. }: &Group| match self.side {
+            Side::Customer => {
+                Usage { calls: measures.charges, seconds: measures.billed_seconds, amount: Money(measures.revenue.0) }
+            }
+            Side::Vendor => Usage { amount: Money(measures.owed.0), ..Usage::default() },
+        };
+        let (only, by) = (vec![(party, self.account.to_owned())], vec![Dimension::Currency]);
         let query = TotalsQuery { since: span.start, until: span.end, only, by, ..TotalsQuery::default() };
         let groups = self.store.totals(&query)?.groups;
-        if groups.iter().any(|group| group.measures.has_charges() && group.key.currency != self.currency.as_str()) {
+        if groups.iter().any(|group| usage(group) != Usage::default() && group.key.currency != self.currency.as_str()) {
             self.scan(span, |_, _, usage| {
                 sum += usage;
                 Ok::<_, cdr::Error>(())
             })?;
             return Ok(sum);
         }
-        for Group { measures, .. } in groups {
-            sum +=
-                Usage { calls: measures.charges, seconds: measures.billed_seconds, amount: Money(measures.revenue.0) };
-        }
+        groups.iter().for_each(|group| sum += usage(group));
         Ok(sum)
     }
 }

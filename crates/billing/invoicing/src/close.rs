@@ -70,17 +70,20 @@ impl Billing<'_> {
     pub fn read_calls(&self, period: Period, surveyed: Option<CallSums>) -> Result<CallSums, Error> {
         let scope = self.scope(period);
         if self.open_days(period).is_some() {
-            if scope.span.end > self.now {
-                return Err(Error::NotOver(scope.period.last));
-            }
-            if scope.span.end > self.store.complete_until()? {
-                return Err(Error::Incomplete);
-            }
+            self.check_ended(scope.period, scope.span.end)?;
         }
         Ok(surveyed
             .filter(|sums| sums.scope == scope)
             .unwrap_or_else(|| CallSums::new(scope))
             .complete(&self.calls())?)
+    }
+
+    /// Checks that a period is over at `end`, and that all its calls are stored.
+    pub(crate) fn check_ended(&self, period: Period, end: primitives::clock::Wall) -> Result<(), Error> {
+        if end > self.now {
+            return Err(Error::NotOver(period.last));
+        }
+        if end > self.store.complete_until()? { Err(Error::Incomplete) } else { Ok(()) }
     }
 
     /// Writes the invoice up to the end of `period`. It begins where the invoice before it ended, or else with the

@@ -5,6 +5,7 @@ use crate::error::Error;
 use crate::invoice::Invoice;
 use crate::period::Period;
 use crate::sheet::{Line, Sheet, stored};
+use crate::statement_types::VendorStatement;
 use crate::tax::{Class, Split};
 use ledger::credit::{Day, Money};
 use ledger::{BillingRecord, Change, LedgerEntry};
@@ -41,6 +42,9 @@ pub(crate) struct Body {
     /// The requester's key for a one-off charge or a credit note.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) reference: Option<String>,
+    /// A closed period of a vendor.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) vendor_period: Option<(Period, VendorStatement)>,
 }
 
 /// The details of a one-off charge that its ledger entry lacks.
@@ -141,10 +145,16 @@ impl History {
         closings.into_iter()
     }
 
-    /// The last day that is invoiced.
+    /// The closed periods of a vendor, oldest first.
+    pub fn vendor_periods(&self) -> impl DoubleEndedIterator<Item = &(Period, VendorStatement)> {
+        self.0.iter().filter_map(|body| body.vendor_period.as_ref())
+    }
+
+    /// The last day that is closed.
     #[must_use]
     pub fn closed_through(&self) -> Option<Day> {
-        self.invoices().next_back().map(|(_, billed)| billed.period.last)
+        let invoiced = self.invoices().next_back().map(|(_, billed)| billed.period.last);
+        invoiced.or_else(|| self.vendor_periods().next_back().map(|(period, _)| period.last))
     }
 
     /// The document that has closed a day.

@@ -1,5 +1,6 @@
 //! The itemised calls of an invoice. They show only the customer's own side: no cost, carrier or other account.
 
+use crate::calls::Side;
 use crate::calls::{Calls, Usage};
 use crate::error::Error;
 use crate::history::Body;
@@ -43,7 +44,7 @@ pub fn itemise<E: From<Error> + From<cdr::Error>>(
     };
     let currency = invoice.currency.parse().map_err(|_| Error::Unreadable("its currency".to_owned()))?;
     let mut listed = Usage::default();
-    let calls = Calls { store, tables, account: &record.account, currency };
+    let calls = Calls { store, tables, account: &record.account, currency, side: Side::Customer };
     calls.scan(&billed.span, |row, charge, usage| {
         listed += usage;
         // Another party's number may have been withheld, which the CDR does not record.

@@ -27,12 +27,15 @@ mod settlement;
 mod sheet;
 mod snapshot;
 mod statement;
+mod statement_types;
 mod survey;
 mod tax;
 mod tax_reserve;
+mod vendor;
 
 pub use amend::{Amended, Amendment};
 pub use call_sums::CallSums;
+pub use calls::Side;
 pub use close::Closing;
 pub use error::Error;
 pub use history::{History, invoice_of};
@@ -46,7 +49,8 @@ pub use period::{BadPeriod, Period};
 pub use rerate::{RerateOptions, RerateResult, ReratedDestination};
 pub use review::{Uninvoiced, UninvoicedCause};
 pub use snapshot::Billing;
-pub use statement::Statement;
+pub use statement_types::{Netting, Statement, VendorDestination, VendorStatement};
+
 pub use survey::{SharedTotals, survey};
 pub use tax_reserve::reserving_seller;
 

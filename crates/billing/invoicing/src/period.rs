@@ -1,6 +1,7 @@
 //! A range of whole days in an account's time zone.
 
 use ledger::credit::Day;
+use schema::BillingPeriod;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
@@ -28,6 +29,27 @@ impl Period {
     pub fn month_of(day: Day) -> Self {
         let month = day.month();
         Self { first: month.start, last: Day(month.end.0 - 1) }
+    }
+
+    /// The billing period of a day.
+    #[must_use]
+    pub fn of(cycle: BillingPeriod, day: Day) -> Self {
+        let month = Self::month_of(day);
+        let sixteenth = Day(month.first.0 + 15);
+        // Day 0 is a Thursday.
+        let monday = day.0 - (day.0 + 3).rem_euclid(7);
+        match cycle {
+            BillingPeriod::Weekly => Self { first: Day(monday), last: Day(monday + 6) },
+            BillingPeriod::TwiceMonthly if day < sixteenth => Self { last: Day(sixteenth.0 - 1), ..month },
+            BillingPeriod::TwiceMonthly => Self { first: sixteenth, ..month },
+            BillingPeriod::Monthly => month,
+        }
+    }
+
+    /// The last billing period that has ended before `today`.
+    #[must_use]
+    pub fn before(cycle: BillingPeriod, today: Day) -> Self {
+        Self::of(cycle, Day(Self::of(cycle, today).first.0 - 1))
     }
 
     pub(crate) const fn days(self) -> i32 {

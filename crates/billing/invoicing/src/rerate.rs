@@ -37,7 +37,8 @@ pub struct RerateOptions {
     pub token: String,
 }
 
-/// The effect of re-rating an account's calls. Amounts are without tax, and positive if the customer owes them.
+/// The effect of re-rating an account's calls. Amounts are without tax, and positive if the customer owes them,
+/// or if we owe them to a vendor.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct RerateResult {
     /// The currency of all amounts.
@@ -237,22 +238,25 @@ impl Billing<'_> {
         let open = self.parties().map(|it| it.schedule().split(options.period, &calendar)).unwrap_or_default();
         calls.scan_answered(&(Wall(span.start.0.saturating_sub(LOOK_BACK_MS))..span.end), |row| {
             let (is_in_period, day) = (row.ended() >= span.start, calendar.day(row.ended()));
-            sums.unpriced += u64::from(is_in_period && row.is_unpriced() && row.customer() == calls.account);
+            sums.unpriced += u64::from(is_in_period && calls.lacks_price(row));
             for (charge, usage) in calls.charges(row) {
                 let earlier = continuing.follow(row, &charge);
                 if !is_in_period {
                     continue;
                 }
-                let deck = options.deck.as_deref().filter(|_| charge.role.pays_outbound());
+                let deck = options
+                    .deck
+                    .as_deref()
+                    .filter(|_| charge.role.pays_outbound() || charge.role == rating::Role::Vendor);
                 let rerated = match &charge.terms {
                     Some(terms) => Rerated {
                         amount: self
-                            .tariff(row, terms, deck.unwrap_or(&charge.deck))
+                            .tariff((row, &charge), terms, deck.unwrap_or(&charge.deck))
                             .map(|it| self.amount(row, &charge, &it)),
                         bundle: charge.bundle().map(Name::from),
                     },
                     None if charge.role.pays_outbound() && uncertain_days.contains(&day) => Rerated::default(),
-                    None if continuing.is_erased(row) => Rerated::default(),
+                    None if continuing.is_erased(row) || !charge.pays() => Rerated::default(),
                     None => self.rerate_legacy((row, &charge), usage.amount, deck, earlier.as_ref()),
                 };
                 sums.rated.entry(day).or_default().erased +=
@@ -266,14 +270,21 @@ impl Billing<'_> {
     }
 
     /// Repeats a charge's rate lookup in `deck`; `None` without a rate, or if a needed number is masked or erased.
-    fn tariff(&self, row: &Cdr, terms: &Terms, deck: &str) -> Option<Tariff> {
+    fn tariff(&self, (row, charge): (&Cdr, &Charge), terms: &Terms, deck: &str) -> Option<Tariff> {
         let digits = |stored: Option<&str>, column| {
             stored.unwrap_or(row.get(column)).trim_start_matches('+').parse::<Prefix>().ok()
         };
         let chain = self.view.tables().deck_chain(deck)?;
-        let number = digits(terms.rated_number.as_deref(), Column::CalledE164)?;
-        let caller =
-            if chain.is_qualified() { digits(terms.rated_caller.as_deref(), Column::CallerIn)? } else { Prefix::EMPTY };
+        // Before data format 16, a vendor's terms did not record the numbers of the lookup.
+        let number = match &terms.rated_number {
+            None if !charge.pays() => legacy::rated_number(row, charge)?,
+            stored => digits(stored.as_deref(), Column::CalledE164)?,
+        };
+        let caller = match &terms.rated_caller {
+            _ if !chain.is_qualified() => Prefix::EMPTY,
+            None if !charge.pays() && row.get(Column::CallerIn).starts_with('0') => digits(None, Column::CallerOut)?,
+            stored => digits(stored.as_deref(), Column::CallerIn)?,
+        };
         let at = terms.rated_at_ms.map(Wall).or_else(|| row.time(Column::Started))?;
         let mut class = self.view.classify(caller, number, at);
         // The caller may have been ported since.

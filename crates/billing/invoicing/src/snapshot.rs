@@ -1,6 +1,6 @@
 //! The state of one account from which it is billed.
 
-use crate::calls::Calls;
+use crate::calls::{Calls, Side};
 use crate::error::Error;
 use crate::history::History;
 use crate::period::Period;
@@ -18,6 +18,8 @@ pub struct Billing<'a> {
     pub view: &'a View,
     /// The account's row in them.
     pub account: &'a Account,
+    /// The balance that `book`, `entries` and `history` belong to. A vendor has only statements and re-ratings.
+    pub side: Side,
     /// The account's balance.
     pub book: Book,
     /// All its ledger entries, oldest first.
@@ -33,7 +35,7 @@ pub struct Billing<'a> {
 impl Billing<'_> {
     pub(crate) fn calls(&self) -> Calls<'_> {
         let (account, currency) = (&*self.account.name, self.account.currency);
-        Calls { store: self.store, tables: self.view.tables(), account, currency }
+        Calls { store: self.store, tables: self.view.tables(), account, currency, side: self.side }
     }
 
     pub(crate) fn calendar(&self) -> Calendar {

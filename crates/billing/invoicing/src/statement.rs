@@ -1,63 +1,12 @@
 //! An account's statement: how its balance changed over a period.
 
+use crate::calls::Usage;
 use crate::error::Error;
 use crate::period::Period;
 use crate::snapshot::Billing;
+use crate::statement_types::Statement;
 use ledger::credit::Money;
 use ledger::{InvoicePart, Item};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
-/// The changes of a balance in a period. Each amount is an effect on the balance, so charges are negative, and the
-/// amounts from `opening_balance` to `payments` add up to `closing_balance`.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub struct Statement {
-    /// The account.
-    pub account: String,
-    /// The currency of all amounts.
-    pub currency: String,
-    /// The time zone of the days.
-    pub timezone: String,
-    /// The first day.
-    #[schemars(extend("format" = "date"))]
-    pub from: String,
-    /// The last day.
-    #[schemars(extend("format" = "date"))]
-    pub through: String,
-    /// Whether the period has ended and the CDR store has all its calls.
-    pub complete: bool,
-    /// The number of call charges.
-    pub call_count: u64,
-    /// Their billed seconds.
-    pub billed_seconds: u64,
-    /// The balance at the start of the first day.
-    #[schemars(extend("format" = "decimal"))]
-    pub opening_balance: String,
-    /// The charges of the calls that ended in the period.
-    #[schemars(extend("format" = "decimal"))]
-    pub calls: String,
-    /// Monthly fees and their refunds.
-    #[schemars(extend("format" = "decimal"))]
-    pub fees: String,
-    /// Credits for calls within bundles.
-    #[schemars(extend("format" = "decimal"))]
-    pub bundle_credits: String,
-    /// Re-ratings, credit notes and corrections.
-    #[schemars(extend("format" = "decimal"))]
-    pub adjustments: String,
-    /// The tax of invoices and credit notes.
-    #[schemars(extend("format" = "decimal"))]
-    pub tax: String,
-    /// The rounding differences of invoices and credit notes.
-    #[schemars(extend("format" = "decimal"))]
-    pub rounding: String,
-    /// Payments received.
-    #[schemars(extend("format" = "decimal"))]
-    pub payments: String,
-    /// The balance at the end of the last day.
-    #[schemars(extend("format" = "decimal"))]
-    pub closing_balance: String,
-}
 
 impl Billing<'_> {
     /// The statement for a period, from the CDRs and entries as they are now.
@@ -65,10 +14,14 @@ impl Billing<'_> {
     /// # Errors
     /// The CDR store failed.
     pub fn statement(&self, period: Period) -> Result<Statement, Error> {
+        self.statement_with(period, self.calls().total(&self.span(period))?)
+    }
+
+    pub(crate) fn statement_with(&self, period: Period, calls: Usage) -> Result<Statement, Error> {
         let span = self.span(period);
         let complete =
             self.store.complete_until()?.min(self.now) >= span.end && self.store.first_loss(span.clone()).is_none();
-        let (opening, calls) = (self.balance_at(period.first)?, self.calls().total(&span)?);
+        let opening = self.balance_at(period.first)?;
         let [mut fees, mut bundles, mut adjustments, mut tax, mut rounding, mut payments] = [Money::ZERO; 6];
         let mut closing = opening - calls.amount;
         for entry in self.listed().filter(|entry| period.contains(entry.day)) {

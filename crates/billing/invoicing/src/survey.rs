@@ -5,6 +5,7 @@
 
 use crate::call_sums::CallSums;
 use crate::calls::Calls;
+use crate::calls::Side;
 use crate::error::Error;
 use crate::period::Period;
 use cdr::{Cdr, Dimension, Filter, Group, Outcome, Page, Search, Store, Totals, TotalsQuery};
@@ -45,7 +46,7 @@ pub fn survey(
         for account in &payers(row) {
             if let Some(sums) = accounts.get_mut(account).filter(|sums| sums.read.contains(&ended)) {
                 let currency = sums.scope.currency;
-                sums.add(&Calls { store, tables, account, currency }, row);
+                sums.add(&Calls { store, tables, account, currency, side: Side::Customer }, row);
             }
         }
         Ok::<_, Error>(())

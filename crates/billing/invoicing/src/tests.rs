@@ -179,6 +179,7 @@ impl World {
     fn with<T>(&self, job: impl FnOnce(&Billing<'_>) -> T) -> T {
         let view = View::build(&self.tables, 1);
         job(&Billing {
+            side: crate::Side::Customer,
             view: &view,
             account: view.account("acme").unwrap(),
             book: self.ledger.books().book("acme").cloned().unwrap_or_default(),

@@ -21,7 +21,7 @@ mod request;
 mod terms;
 
 pub use book::{Book, Settled};
-pub(crate) use books::BUNDLE_PREFIX;
+pub(crate) use books::{BUNDLE_PREFIX, VENDOR_PREFIX};
 pub use books::{Books, Changed, Entry};
 pub use calendar::{Calendar, Day};
 pub use member::{Member, Refusal, Reservation, Reserve, Ticket, Want};

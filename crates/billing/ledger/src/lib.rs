@@ -139,13 +139,19 @@ impl Ledger {
         self.warned.get(account).copied()
     }
 
-    /// The accounts whose opening balance has not been posted yet.
-    pub fn unopened<'t>(&'t self, tables: &'t Tables) -> impl Iterator<Item = &'t Name> {
+    /// The books whose opening balance has not been posted yet.
+    pub fn unopened<'t>(&'t self, tables: &'t Tables) -> impl Iterator<Item = Name> + 't {
         let lacks = |row: &schema::Account| {
             let book = self.books.book(&row.name);
             book.is_none_or(|book| row.balance.is_some() && !book.has_opening())
         };
-        tables.accounts().values().filter(move |row| lacks(row)).map(|row| &row.name)
+        let customers = tables.accounts().values().filter(move |row| lacks(row)).map(|row| row.name.clone());
+        let vendors = tables
+            .accounts()
+            .values()
+            .filter(|row| row.vendor_balance.is_some())
+            .map(|row| vendor::book_name(&row.name));
+        customers.chain(vendors.filter(|name| self.books.book(name).is_none_or(|book| !book.has_opening())))
     }
 
     /// Applies a change. `known` holds the existing payments with the references in a [`Change::Pay`] or

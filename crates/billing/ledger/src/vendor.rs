@@ -5,24 +5,23 @@
 //! case. Nodes of an older release apply the same entries with the same result.
 
 use crate::Ledger;
+use crate::credit::VENDOR_PREFIX;
 use crate::credit::{Book, Money};
 use crate::worth::posted;
 use primitives::clock::Wall;
 use rating::Deal;
 use schema::{Account, Name, Tables};
 
-const PREFIX: &str = "vendor:";
-
 /// The name under which the ledger keeps an account's vendor balance.
 #[must_use]
 pub fn book_name(account: &str) -> Name {
-    [PREFIX, account].concat().into()
+    [VENDOR_PREFIX, account].concat().into()
 }
 
 /// The inverse of [`book_name`]; `None` for the name of a customer balance.
 #[must_use]
 pub fn account_of(book_name: &str) -> Option<&str> {
-    book_name.strip_prefix(PREFIX)
+    book_name.strip_prefix(VENDOR_PREFIX)
 }
 
 /// What we owe each vendor for a call of this duration, in that vendor's currency. `egress_account` owns the egress

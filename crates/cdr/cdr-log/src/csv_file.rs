@@ -212,8 +212,8 @@ impl Line {
         for tariff in [sold, bought] {
             self.text(tariff.and_then(|tariff| tariff.basis).map_or("", |basis| basis.deck.as_str()));
         }
-        self.text(&charge_terms::written(row, sold, true));
-        self.text(&charge_terms::written(row, bought, false));
+        self.text(&charge_terms::written(row, sold));
+        self.text(&charge_terms::written(row, bought));
         self.text(&row.extension.findings.as_ref().map(|it| it.linked_calls.join(" ")).unwrap_or_default());
         self.text(row.extension.stir.as_deref().map_or("", |stir| &stir.identity));
         let audio = row.extension.audio.as_deref();

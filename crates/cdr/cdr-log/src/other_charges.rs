@@ -47,7 +47,7 @@ pub(crate) fn written(row: &Row) -> String {
             currency: tariff.currency.to_string(),
             increments: format!("{}/{}", tariff.initial, tariff.next),
             connect_fee: tariff.connect_fee.to_string(),
-            terms: crate::charge_terms::of(row, tariff, role.pays()),
+            terms: crate::charge_terms::of(row, tariff),
         }
     };
     // Strings and integers always serialise.

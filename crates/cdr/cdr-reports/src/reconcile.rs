@@ -3,6 +3,7 @@
 //! The store is read twice. The first pass keeps only our calls to the numbers in the partner's file, so that memory
 //! depends on the file. The second finds the calls that the file lacks.
 
+mod attribution;
 mod cause;
 mod matching;
 mod ours;
@@ -10,7 +11,8 @@ mod outcome;
 #[cfg(test)]
 mod tests;
 
-pub use cause::Cause;
+pub use attribution::{Attribution, CallGroup, Symptom, Tally};
+pub use cause::{Cause, tariff_cause};
 pub use ours::{OurCall, Party};
 pub use outcome::{Difference, Finding, MAX_DIFFERENCES, Reconciliation, Subtotal};
 

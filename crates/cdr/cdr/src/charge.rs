@@ -251,7 +251,14 @@ impl Cdr {
     #[must_use]
     pub fn charged_numbers(&self) -> Vec<String> {
         let sold = self.get(Column::SellTerms).contains("rated_caller").then(|| self.sell_charge()).flatten();
+        let bought = self.get(Column::BuyTerms).contains("rated_caller").then(|| self.buy_charge()).flatten();
         let numbers = |charge: Charge| [Some(charge.number), charge.terms.and_then(|terms| terms.rated_caller)];
-        sold.into_iter().chain(self.other_charges()).flat_map(numbers).flatten().filter(|it| !it.is_empty()).collect()
+        sold.into_iter()
+            .chain(bought)
+            .chain(self.other_charges())
+            .flat_map(numbers)
+            .flatten()
+            .filter(|it| !it.is_empty())
+            .collect()
     }
 }

@@ -86,10 +86,11 @@ fn replace(
         }
         is_hidden
     };
-    if let Ok(mut terms) = serde_json::from_str::<Value>(row.get(Column::SellTerms)) {
+    for column in [Column::SellTerms, Column::BuyTerms] {
+        let Ok(mut terms) = serde_json::from_str::<Value>(row.get(column)) else { continue };
         hide_at(&mut terms, "/rated_number", called);
         hide_at(&mut terms, "/rated_caller", caller);
-        changes.push((Column::SellTerms, terms.to_string()));
+        changes.push((column, terms.to_string()));
     }
     if let Ok(before) = serde_json::from_str::<Vec<Value>>(row.get(Column::OtherCharges)) {
         let mut charges = before.clone();

@@ -1,4 +1,8 @@
-//! Reads a partner's CDR file, for reconciliation with our own CDRs.
+//! Reads a partner's CDR file, for reconciliation with our own CDRs, or that of another switch.
+
+mod parties;
+
+pub use parties::CallParties;
 
 use super::cells::{AlreadyReported, Cells};
 use super::columns::{Column, Layout};
@@ -16,6 +20,7 @@ use rust_decimal::Decimal;
 use rust_decimal::prelude::ToPrimitive as _;
 use schema::import_options::{DecimalSign, Profile};
 use std::path::Path;
+use std::sync::LazyLock;
 
 const CALLED: usize = 0;
 const CALLER: usize = 1;
@@ -31,6 +36,10 @@ const AMOUNT: usize = 10;
 const CURRENCY: usize = 11;
 const DESTINATION: usize = 12;
 const CALLED_IN: usize = 13;
+/// The fields of [`parties::COLUMNS`].
+const ACCOUNT: usize = CallForm::COLUMNS.len();
+const VENDOR: usize = ACCOUNT + 1;
+const COST: usize = ACCOUNT + 2;
 
 /// The fields that can give a call's time and its duration, the preferred one first.
 const TIMES: [usize; 4] = [ANSWER, START, END, DATE];
@@ -64,6 +73,10 @@ pub struct PartnerCall {
 pub struct CallList {
     /// The calls that have a duration or a charge, in the order of the file.
     pub calls: Vec<PartnerCall>,
+    /// For the file of another switch: the parties of each of `calls`.
+    pub parties: Vec<CallParties>,
+    /// The most decimal places of any cost.
+    pub cost_decimals: u32,
     /// The number of other calls.
     pub unanswered: usize,
     /// Whether the times are those at which the calls ended.
@@ -92,6 +105,12 @@ impl Calls {
     pub fn new(file: &Path) -> Self {
         Self { sheet: Sheet::new(file, CallForm::default()) }
     }
+
+    /// Creates a reader for the CDRs of another switch, which name each call's customer and vendor.
+    #[must_use]
+    pub fn of_switch(file: &Path) -> Self {
+        Self { sheet: Sheet::new(file, CallForm { is_of_switch: true, ..CallForm::default() }) }
+    }
 }
 
 #[derive(Default)]
@@ -104,6 +123,9 @@ struct CallForm {
     /// Milliseconds per unit of the duration.
     duration_unit: u32,
     amount_unit: Unit,
+    cost_unit: Unit,
+    is_of_switch: bool,
+    names: parties::Names,
     /// Whether a number has a decimal comma, and the first line with one such as `1.234`, which is then ambiguous.
     has_decimal_comma: bool,
     grouped_line: Option<u32>,
@@ -119,8 +141,8 @@ impl CallForm {
 
     fn call(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<(), AlreadyReported> {
         let duration_ms = cells.get(self.duration, errors, |text| self.duration_ms(text))?.unwrap_or(0);
-        let amount = cells.get(AMOUNT, errors, |text| self.amount(text))?.unwrap_or(0);
-        for text in [self.duration, AMOUNT].map(|field| cells.text(field)) {
+        let amount = cells.get(AMOUNT, errors, |text| self.amount(AMOUNT, text))?.unwrap_or(0);
+        for text in [self.duration, AMOUNT, COST].map(|field| cells.text(field)) {
             self.has_decimal_comma |= text.rfind(',') > text.rfind('.');
             if may_part_thousands(text, Some(DecimalSign::Comma)) {
                 self.grouped_line.get_or_insert(cells.line());
@@ -131,15 +153,34 @@ impl CallForm {
             return Ok(());
         }
         cells.get(CURRENCY, errors, |text| self.note_currency(text))?;
-        let called = cells.need(CALLED, errors, digits)?;
+        let mut called = cells.need(CALLED, errors, digits)?;
+        // The customer's trunk needs its tech prefix as it was dialled.
+        if let Some(end) = cells.text(CALLED).rfind(['#', '*']).filter(|end| self.is_of_switch && *end < MAX_DIGITS) {
+            let (tech_prefix, number) = cells.text(CALLED).split_at(end + 1);
+            called = [tech_prefix, &digits(number).unwrap_or_default()].concat().into();
+        }
         // A partner that bills an unanswered call has no answer time for it.
         let field = if self.time == ANSWER && cells.text(ANSWER).is_empty() { START } else { self.time };
         let field = if cells.layout.place(field).is_some() { field } else { self.time };
         let (time, stamp) = cells.need(field, errors, |text| self.time(cells.text(DATE), text))?;
         let caller = digits(cells.text(CALLER)).unwrap_or_default();
         let amount = cells.layout.place(AMOUNT).map(|_| amount);
+        if self.is_of_switch {
+            self.add_parties(cells, errors)?;
+        }
         self.list.calls.push(PartnerCall { line: cells.line(), time, caller, called, duration_ms, amount });
         self.stamps.push(stamp);
+        Ok(())
+    }
+
+    fn add_parties(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<(), AlreadyReported> {
+        let account = cells.need(ACCOUNT, errors, |text| self.names.shared(&whole(text)))?;
+        let vendor = cells.get(VENDOR, errors, |text| self.names.shared(&whole(text)))?.unwrap_or_default();
+        let cost = cells.get(COST, errors, |text| self.amount(COST, text))?;
+        // Customers have different currencies, so each line has its own.
+        let currency = self.list.currency.take().and_then(|code| self.names.shared(&code).ok()).unwrap_or_default();
+        let has_plus = [CALLER, CALLED].map(|field| cells.text(field).trim_start_matches("sip:").starts_with('+'));
+        self.list.parties.push(CallParties { account, vendor, currency, cost, has_plus });
         Ok(())
     }
 
@@ -166,7 +207,7 @@ impl CallForm {
     /// Reads `1:02:03`, `2:03`, or a number in the column's unit.
     fn duration_ms(&mut self, text: &str) -> Read<u64> {
         let invalid = || problem(format!("{text:?} is not a duration"), "write seconds, or h:mm:ss");
-        let parts: Vec<&str> = text.split(':').collect();
+        let parts: Vec<&str> = text.trim_end_matches(" sec.").split(':').collect();
         let Some((last, larger)) = parts.split_last().filter(|(_, larger)| larger.len() <= 2) else { return invalid() };
         let number = match money(last, self.decimal) {
             Ok(Money::Amount(number, unit)) if unit == Unit::default() => number,
@@ -183,13 +224,15 @@ impl CallForm {
         total.filter(|ms| *ms <= MAX_DURATION_MS).map_or_else(invalid, Ok)
     }
 
-    fn amount(&mut self, text: &str) -> Read<i64> {
+    fn amount(&mut self, field: usize, text: &str) -> Read<i64> {
         let Money::Amount(amount, unit) = money(text, self.decimal)? else { return Ok(0) };
-        if let Some(currency) = unit.currency.or(self.amount_unit.currency) {
+        let header = if field == COST { self.cost_unit } else { self.amount_unit };
+        if let Some(currency) = unit.currency.or(header.currency).filter(|_| field != COST) {
             self.note_currency(currency)?;
         }
-        let (shift, factor) = if unit.is_cents || self.amount_unit.is_cents { (2, 10_000) } else { (0, 1_000_000) };
-        self.list.amount_decimals = self.list.amount_decimals.max(amount.scale() + shift);
+        let (shift, factor) = if unit.is_cents || header.is_cents { (2, 10_000) } else { (0, 1_000_000) };
+        let decimals = if field == COST { &mut self.list.cost_decimals } else { &mut self.list.amount_decimals };
+        *decimals = (*decimals).max(amount.scale() + shift);
         let millionths = amount.checked_mul(Decimal::from(factor)).and_then(|amount| amount.round().to_i64());
         millionths.map_or_else(|| problem(format!("{text:?} is too large"), "correct it"), Ok)
     }
@@ -272,7 +315,16 @@ impl Form for CallForm {
     /// Includes our own CDR of each call.
     const ROW_BYTES: usize = 600;
 
+    fn columns(&self) -> &'static [Column] {
+        static OF_SWITCH: LazyLock<Vec<Column>> = LazyLock::new(|| parties::with_parties(CallForm::COLUMNS));
+        if self.is_of_switch { &OF_SWITCH } else { Self::COLUMNS }
+    }
+
     fn settle(layout: &mut Layout) {
+        // In a list of customers' calls, the cost is theirs.
+        if layout.lacks(&[AMOUNT, VENDOR, COST]) == [AMOUNT, VENDOR] && !layout.is_explicit(COST) {
+            layout.rename(COST, AMOUNT);
+        }
         if !layout.is_explicit(CALLED) {
             layout.rename(CALLED_IN, CALLED);
         }
@@ -300,7 +352,14 @@ impl Form for CallForm {
                 0
             })
         };
-        (self.time, self.duration) = (choose(TIMES, "start"), choose(DURATIONS, "duration"));
+        // A call is priced by its start and its talk time, which Asterisk and FreeSWITCH call `billsec`.
+        let is_rounded =
+            layout.header(BILLED).is_some_and(|header| !crate::spelling::plain(header).starts_with("billsec"));
+        let times = if self.is_of_switch { [START, ANSWER, END, DATE] } else { TIMES };
+        let durations =
+            if self.is_of_switch && is_rounded { [DURATION_MS, DURATION, BILLED, MINUTES] } else { DURATIONS };
+        (self.time, self.duration) = (choose(times, "start"), choose(durations, "duration"));
+        self.cost_unit = layout.header(COST).map(Unit::of_header).unwrap_or_default();
         self.list.has_end_times = self.time == END;
         self.duration_unit = match self.duration {
             DURATION_MS => 1,
@@ -318,6 +377,7 @@ impl Form for CallForm {
     fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) {
         // An error is already in `errors`.
         let _ = self.call(cells, errors);
+        self.list.currency.take_if(|_| self.is_of_switch);
     }
 
     fn rows(&self) -> usize {

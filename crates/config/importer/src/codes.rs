@@ -41,9 +41,23 @@ pub(super) fn codes_with(text: &str, country: &str, dash: Option<Dash>) -> Read<
         let what = format!("{text:?} can be the prefix {whole}, or {}", text.replace(',', " and "));
         return problem(what, "remove the comma, or put a space after it");
     }
-    let mut codes = Codes::new();
+    let (mut codes, mut shared) = (Codes::new(), None);
     for part in text.split([',', ';', '/', '|', '&', '\n', '\u{2028}']).map(str::trim).filter(|part| !part.is_empty()) {
-        part_of(part, country, dash, &mut codes)?;
+        let own =
+            country_and_area(part).filter(|_| country.is_empty() && (dash != Some(Dash::Range) || part.contains(' ')));
+        let inherited = match shared.filter(|_| own.is_none() && !part.starts_with(['+', '0'])) {
+            // `61 38,39` writes the country code once.
+            Some((code, _)) if !part.starts_with(code) => code,
+            Some((code, area)) if part.len() <= str::len(area) => {
+                return problem(
+                    format!("{part} in {text:?} can be {part} or {code}{part}"),
+                    "write each prefix in full",
+                );
+            }
+            Some(_) | None => country,
+        };
+        part_of(part, inherited, dash, &mut codes)?;
+        shared = own.or(shared.filter(|_| !part.starts_with(['+', '0'])));
     }
     if codes.is_empty() {
         return problem(
@@ -52,6 +66,12 @@ pub(super) fn codes_with(text: &str, country: &str, dash: Option<Dash>) -> Read<
         );
     }
     Ok(codes)
+}
+
+/// Splits a prefix such as `61 38` or `+1-809` after its country code.
+fn country_and_area(part: &str) -> Option<(&str, &str)> {
+    let (code, area) = abroad(part.trim_start_matches('+')).split_once([' ', '\u{a0}', '-'])?;
+    code.parse().is_ok_and(|code| code_of(code) == Some(code)).then_some((code, area.trim()))
 }
 
 /// Text such as `4,477` without its comma, if that may be a thousands separator.

@@ -13,7 +13,7 @@ use schema::import_options::{Profile, normalized, quoted};
 pub(super) const MAX_COLUMNS: usize = 1_024;
 
 /// A field that a column can hold.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Column {
     /// The field's name in the manual and in `--column`.
     pub(super) name: &'static str,
@@ -134,7 +134,7 @@ impl Schema {
         let is_unit = |word: &&str| UNITS.contains(&&*plain(word)) || currency::of_word(word).is_some();
         let bare: String = text.split(|sign: char| !sign.is_alphanumeric()).filter(|word| !is_unit(word)).collect();
         let field = |plain: String| {
-            let is_name = |column: &Column| column.name.bytes().filter(|byte| *byte != b'_').eq(plain.bytes());
+            let is_name = |column: &Column| column.name.bytes().filter(u8::is_ascii_alphanumeric).eq(plain.bytes());
             self.columns.iter().position(|column| is_name(column) || column.spellings.contains(&&*plain))
         };
         let by_phrase = || {

@@ -19,6 +19,8 @@ pub(super) struct Stamp {
     seconds: u32,
     /// Whether the cell specifies UTC.
     is_utc: bool,
+    /// Whether the cell has a time of day, even if that is midnight.
+    has_time: bool,
 }
 
 /// A parsed date: a whole day, or an exact time with its UTC offset.
@@ -72,18 +74,18 @@ impl Dates {
     }
 
     fn stamp(&mut self, text: &str) -> Read<Stamp> {
-        if let Some(at) = super::date(text) {
+        if let Some(at) = super::date(text).or_else(|| with_offset(text)) {
             let day = if text.len() == 10 { Day::Whole(at) } else { Day::Moment(at) };
-            return Ok(Stamp { day, seconds: 0, is_utc: false });
+            return Ok(Stamp { day, seconds: 0, is_utc: false, has_time: false });
         }
         let Some(colon) = text.find(':') else {
-            return Ok(Stamp { day: self.day(text)?, seconds: 0, is_utc: false });
+            return Ok(Stamp { day: self.day(text)?, seconds: 0, is_utc: false, has_time: false });
         };
         let date = text[..colon].trim_end_matches(|sign: char| sign.is_ascii_digit());
         let Some((seconds, is_utc)) = time_of_day(&text[date.len()..]) else {
             return problem(format!("{text:?} is not a valid date and time"), EXAMPLES);
         };
-        Ok(Stamp { day: self.day(date.trim_end())?, seconds, is_utc })
+        Ok(Stamp { day: self.day(date.trim_end())?, seconds, is_utc, has_time: true })
     }
 
     fn day(&mut self, text: &str) -> Read<Day> {
@@ -125,8 +127,8 @@ impl Dates {
                 let implied = match (first, second) {
                     (13.., 1..=12) => Some(DateOrder::DayFirst),
                     (1..=12, 13..) => Some(DateOrder::MonthFirst),
-                    // Dates with dots always have the day first.
-                    _ if text.contains('.') => Some(DateOrder::DayFirst),
+                    // `05.01.2027` is the European standard, but Americans write `5.01.27`.
+                    _ if text.contains('.') && text.len() >= 10 && self.order.is_none() => Some(DateOrder::DayFirst),
                     _ => None,
                 };
                 if let (Some(implied), Some(order)) = (implied, self.order)
@@ -160,6 +162,13 @@ impl Dates {
 }
 
 const EXAMPLES: &str = "write 2026-01-31 or 2026-01-31T12:00:00Z";
+
+/// Reads `2026-01-31 12:00:00 +0200`.
+fn with_offset(text: &str) -> Option<Wall> {
+    let (time, offset) = text.rsplit_once(' ').filter(|(_, offset)| offset.starts_with(['+', '-']))?;
+    let moment: jiff::Timestamp = [time, offset].concat().parse().ok()?;
+    u64::try_from(moment.as_millisecond()).ok().map(Wall)
+}
 
 /// Reads `14:30`, `2:30:00 PM` or `14:30 UTC`: the seconds since midnight, and whether it says UTC.
 fn time_of_day(text: &str) -> Option<(u32, bool)> {
@@ -196,6 +205,7 @@ impl Stamp {
     /// The exclusive end time, for a date that is the last day of validity.
     pub(super) fn end(self, order: DateOrder, zone: Option<&TimeZone>) -> Option<Wall> {
         match self.seconds {
+            0 if self.has_time => self.begin(order, zone),
             0 | LAST_MINUTE.. => self.after_midnight(DAY_MS, order, zone),
             _ => self.begin(order, zone),
         }

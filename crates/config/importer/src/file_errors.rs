@@ -106,6 +106,23 @@ impl FileErrors {
         }
     }
 
+    /// Offers to leave a line out, for its errors from index `first` on that no other option resolves.
+    pub(super) fn offer_to_skip(&mut self, first: usize, line: &str) {
+        let line = excerpt(line, MAX_TEXT);
+        // An excerpt may end within a word.
+        let line = line.strip_suffix('…').and_then(|cut| cut.rsplit_once(' ')).map_or(&*line, |(whole, _)| whole);
+        for (at, question) in self.errors.iter_mut().enumerate().skip(first).filter(|(_, it)| it.answers.is_empty()) {
+            question.answers.push(Answer::new("skip_line", line));
+            if let (0, Error::Cell { hint, .. } | Error::Written { hint, .. }) = (at, &mut question.error) {
+                *hint += &format!(", or leave the line out with --skip-line{}", schema::import_options::quoted(line));
+            }
+        }
+    }
+
+    pub(super) const fn count(&self) -> usize {
+        self.errors.len()
+    }
+
     /// Proposes one of the answers that were just offered, by its index.
     pub(super) fn propose(&mut self, index: usize) {
         if let Some(answer) = self.offered.and_then(|at| self.errors[at].answers.get_mut(index)) {

@@ -101,6 +101,11 @@ pub(super) fn first_records(mut text: &[u8], separator: u8, count: usize) -> Vec
     found
 }
 
+/// The lines that may be the header, under each separator.
+pub(super) fn header_candidates(head: &[u8]) -> impl Iterator<Item = Record> {
+    SEPARATORS.into_iter().flat_map(move |separator| first_records(head, separator, MAX_TITLE_LINES as usize))
+}
+
 /// The table of a file without a known header, from its first line of full width.
 fn unnamed_table(head: &[u8]) -> Vec<Record> {
     let width = |records: &[Record]| records.iter().map(|record| record.written().count()).max().unwrap_or(0);

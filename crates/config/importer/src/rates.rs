@@ -1,9 +1,11 @@
 //! Import of rate decks in the formats that carriers send.
 
+mod countries;
 mod figures;
 mod form;
 mod header;
 mod history;
+mod layouts;
 mod notes;
 mod prefixes;
 mod prices;

@@ -1,10 +1,12 @@
 //! Reads a file: finds its header, then passes each record to a [`Form`].
 
+mod form;
 mod lines;
 mod unreadable;
 
-use super::cells::Cells;
-use super::columns::{Column, Layout, MAX_COLUMNS, Schema};
+pub(super) use form::{Form, Note};
+
+use super::columns::{Layout, MAX_COLUMNS, Schema};
 use super::file_errors::{FileErrors, begin, excerpt};
 use super::list::Report;
 use super::opening::{Closed, Opening, first_records, open};
@@ -22,78 +24,6 @@ use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use unreadable::{report_broken, report_closed};
-
-/// An import format: turns the records of one kind of file into rows.
-pub(super) trait Form {
-    /// The fields of the import format. [`Cells`] refers to them by index.
-    const COLUMNS: &'static [Column];
-
-    /// The most rows per file, after ranges are expanded.
-    const MAX_ROWS: usize;
-
-    /// Peak memory per row from reading to the finished revision, in bytes.
-    const ROW_BYTES: usize;
-
-    /// Whether every row has digits in a required field, so that a line without any is a heading or a note.
-    const HAS_DIGITS: bool = true;
-
-    /// Whether the first of `COLUMNS` holds phone numbers. A number with a remark is then a bad row and not a note,
-    /// because skipping it would delete the number when the file replaces the table.
-    const LISTS_NUMBERS: bool = false;
-
-    /// Whether a line is a row although its required fields have no digits.
-    fn is_row(_cells: &Cells<'_>) -> bool {
-        false
-    }
-
-    /// Resolves columns whose meaning depends on the other columns.
-    fn settle(_layout: &mut Layout) {}
-
-    /// Applies the operator's import profile, before the file is read.
-    fn configure(&mut self, _profile: &Profile) {}
-
-    /// Adjusts the import profile to what the file contained, before the profile is stored.
-    fn amend(&self, _profile: &mut Profile) {}
-
-    /// Proposes answers to the questions about columns.
-    fn propose(_preview: &mut Preview, _survey: &Survey) {}
-
-    /// The required fields whose values come from import options, so that the file needs no column for them.
-    fn given(&self) -> Vec<usize> {
-        Vec::new()
-    }
-
-    /// Checks the header.
-    fn check(&mut self, layout: &Layout, errors: &mut FileErrors);
-
-    /// Processes one data row.
-    fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors);
-
-    /// The number of rows read so far, after ranges are expanded.
-    fn rows(&self) -> usize;
-
-    /// Sets the workbook and sheet name, for messages.
-    fn stands_in(&mut self, _file: &Arc<Path>) {}
-
-    /// Handles a heading between rows, which may apply to the rows below.
-    fn pass(&mut self, _cells: &Cells<'_>) {}
-
-    /// Handles text that is not a row.
-    fn note(&mut self, _note: &Note<'_>, _errors: &mut FileErrors) {}
-
-    /// Completes the import after the last line of the file.
-    fn finish(&mut self, report: Report, errors: &mut FileErrors);
-}
-
-/// Text outside the rows: a title line, a heading, a footnote, a sheet name or a cell comment.
-pub(super) struct Note<'n> {
-    pub(super) place: SourceLine,
-    pub(super) text: &'n str,
-    /// The workbook sheet that the note is on; `None` for the imported sheet.
-    pub(super) sheet: Option<&'n str>,
-    /// Whether the note has several cells and is outside the table, like `Currency | USD`.
-    pub(super) is_pair: bool,
-}
 
 /// Converts the bytes of a workbook, as [`Book::read`] does.
 pub type ReadWorkbook = Box<dyn FnOnce(Vec<u8>) -> Result<Book, Unreadable> + Send>;
@@ -137,6 +67,8 @@ pub(super) struct Sheet<F> {
     head: Vec<u8>,
     body: Option<Body>,
     skipped: Skipped,
+    /// The lines that `skip_line` names.
+    left_out: Skipped,
     /// How the file's headers differ from the stored ones.
     change: Option<LayoutChange>,
     preview: Preview,
@@ -172,9 +104,10 @@ impl From<Unreadable> for Stop {
 
 impl<F: Form> Sheet<F> {
     pub(super) fn new(file: &Path, form: F) -> Self {
-        let (errors, schema, reading) = (FileErrors::of(file), Schema::unmapped(F::COLUMNS), Reading::default());
+        let (errors, schema, reading) = (FileErrors::of(file), Schema::unmapped(form.columns()), Reading::default());
         let (file, skipped) = (Some(File::new(MAX_FILE)), Skipped::default());
-        let preview = Preview { fields: F::COLUMNS.iter().map(|column| column.name).collect(), ..Preview::default() };
+        let preview =
+            Preview { fields: form.columns().iter().map(|column| column.name).collect(), ..Preview::default() };
         Self {
             form,
             errors,
@@ -184,6 +117,7 @@ impl<F: Form> Sheet<F> {
             head: Vec::new(),
             body: None,
             skipped,
+            left_out: Skipped::default(),
             change: None,
             preview,
             survey: Survey::default(),
@@ -192,7 +126,7 @@ impl<F: Form> Sheet<F> {
 
     pub(super) fn configure(&mut self, mut reading: Reading) {
         reading.sheet = reading.profile.sheet.clone().or(reading.sheet);
-        match Schema::new(F::COLUMNS, &reading.profile) {
+        match Schema::new(self.schema.columns, &reading.profile) {
             Ok(schema) => self.schema = schema,
             Err(problem) => self.errors.fatal(1, &problem.what, &problem.hint),
         }
@@ -212,7 +146,7 @@ impl<F: Form> Sheet<F> {
             return;
         }
         let headers = |profile: &Profile| {
-            let schema = Schema::new(F::COLUMNS, profile).ok()?;
+            let schema = Schema::new(self.schema.columns, profile).ok()?;
             match open(&schema, &text(&schema, profile.sheet.as_deref())?) {
                 Ok(opening) => Some(stored::headers(&opening.header)),
                 Err(Closed::Nameless(table)) => table.first().map(stored::headers),
@@ -221,12 +155,24 @@ impl<F: Form> Sheet<F> {
         };
         let (profile, change) = stored::recall(&known, &self.reading.profile, |one| headers(one).unwrap_or_default());
         self.change = change;
-        match Schema::new(F::COLUMNS, &profile) {
+        match Schema::new(self.schema.columns, &profile) {
             Ok(schema) => self.schema = schema,
             Err(problem) => self.errors.fatal(1, &problem.what, &format!("{}, or use --layout new", problem.hint)),
         }
         self.form.configure(&profile);
         self.reading.profile = profile;
+    }
+
+    /// Adds the options of a known layout that `head` has.
+    fn recognise(&mut self, head: &[u8]) {
+        let columns = self.reading.profile.columns.len();
+        self.form.recognise(head, &mut self.reading.profile);
+        if self.reading.profile.columns.len() > columns
+            && let Ok(schema) = Schema::new(self.schema.columns, &self.reading.profile)
+        {
+            self.schema = schema;
+        }
+        self.form.configure(&self.reading.profile);
     }
 
     pub(super) const fn has_failed(&self) -> bool {
@@ -280,7 +226,9 @@ impl<F: Form> Sheet<F> {
             Err(broken) => return report_broken(broken, records.line(), &mut self.errors),
         };
         *count += 1;
-        if !record.is_blank() && !lines::take(&mut self.form, &self.schema, layout, record, &mut self.errors) {
+        if lines::is_left_out(&self.reading.profile, || record.text(b';')) {
+            self.left_out.add(record.line);
+        } else if !record.is_blank() && !lines::take(&mut self.form, &self.schema, layout, record, &mut self.errors) {
             self.skipped.add(record.line);
         } else {
             self.survey.add(record, |place| self.preview.columns[place].1.is_none());
@@ -309,7 +257,10 @@ impl<F: Form> Sheet<F> {
             self.take_record(None);
         }
         if let Some(body) = self.body.as_ref().filter(|_| !self.errors.has_failed()) {
-            let (columns, notes) = (body.layout.describe(&self.schema), self.skipped.note().into_iter().collect());
+            let columns = body.layout.describe(&self.schema);
+            let notes =
+                [self.skipped.note("as titles, headings, notes or totals"), self.left_out.note("by --skip-line")];
+            let notes = notes.into_iter().flatten().collect();
             let warnings = self.change.take().map(|change| change.what).into_iter().collect();
             self.form.finish(Report { columns, notes, warnings }, &mut self.errors);
         }
@@ -344,6 +295,9 @@ impl<F: Form> Sheet<F> {
             Cow::Borrowed(text) => Some(Cow::Borrowed(text.as_bytes())),
             Cow::Owned(text) => Some(Cow::Owned(text.into_bytes())),
         });
+        let wanted = named.clone().or_else(|| self.reading.profile.sheet.clone());
+        let is_wanted = |name: &str| wanted.as_ref().is_none_or(|wanted| wanted.eq_ignore_ascii_case(name));
+        book.sheets.iter().filter(|it| is_wanted(&it.name)).for_each(|it| self.recognise(it.text.as_bytes()));
         let chosen = match choose(&self.schema, self.reading.profile.sheet.as_deref()) {
             Ok(chosen) => chosen,
             Err(error) => {
@@ -368,7 +322,7 @@ impl<F: Form> Sheet<F> {
     /// Passes the workbook's other sheets and comments to the import format for review.
     fn take_rest_of_book(&mut self, workbook: &Arc<Path>, book: &Book, chosen: &Chosen<'_>) {
         let mut show = |file: &Arc<Path>, line: u32, text: &str, sheet: Option<&str>, is_pair: bool| {
-            if !self.errors.has_failed() {
+            if !self.errors.has_failed() && !lines::is_left_out(&self.reading.profile, || text.to_owned()) {
                 let place = SourceLine { file: file.clone(), line };
                 self.form.note(&Note { place, text, sheet, is_pair }, &mut self.errors);
             }
@@ -397,6 +351,7 @@ impl<F: Form> Sheet<F> {
     fn open(&mut self) {
         let head = std::mem::take(&mut self.head);
         self.recall(|_, _| Some(Cow::Borrowed(&head[..])));
+        self.recognise(&head);
         let opening = match open(&self.schema, &head) {
             Ok(opening) => opening,
             Err(closed) => {
@@ -418,6 +373,10 @@ impl<F: Form> Sheet<F> {
         }
         for title in &opening.titles {
             let (place, text) = (self.errors.place(title.line), title.text(opening.separator));
+            if lines::is_left_out(&self.reading.profile, || text.clone()) {
+                self.left_out.add(title.line);
+                continue;
+            }
             let note = Note { place, text: &text, sheet: None, is_pair: title.written().count() > 1 };
             self.form.note(&note, &mut self.errors);
             self.skipped.add(title.line);
@@ -462,11 +421,11 @@ impl Skipped {
         }
     }
 
-    fn note(&self) -> Option<String> {
+    fn note(&self, why: &str) -> Option<String> {
         let lines = self.lines.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let more = self.count - self.lines.len();
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        (self.count > 0).then(|| format!("lines skipped as titles, headings, notes or totals: {lines}{more}"))
+        (self.count > 0).then(|| format!("lines skipped {why}: {lines}{more}"))
     }
 }
 
@@ -541,6 +500,8 @@ pub(super) use reader;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cells::Cells;
+    use crate::columns::Column;
 
     struct Short(usize);
 

@@ -71,3 +71,13 @@ pub(super) fn words(text: &str) -> Read<String> {
         Err((what, hint)) => problem(what, hint),
     }
 }
+
+/// Reads a yes or a no.
+pub(super) fn flag(text: &str) -> Option<bool> {
+    let is = |words: &[&str]| words.iter().any(|word| word.eq_ignore_ascii_case(text));
+    match () {
+        () if is(&["y", "yes", "1", "1.0", "true", "x", "ja", "oui", "wahr", "✓", "✔"]) => Some(true),
+        () if is(&["n", "no", "0", "0.0", "false", "nein", "non", "falsch"]) => Some(false),
+        () => None,
+    }
+}

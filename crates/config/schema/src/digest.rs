@@ -39,6 +39,7 @@ impl Row {
                 balance: account.balance.map(|amount| amount.normalize()),
                 daily_spend_limit: account.daily_spend_limit.map(|amount| amount.normalize()),
                 credit_limit: account.credit_limit.map(|amount| amount.normalize()),
+                vendor_balance: account.vendor_balance.map(|amount| amount.normalize()),
                 vendor_credit_limit: account.vendor_credit_limit.map(|amount| amount.normalize()),
                 warn_below: account.warn_below.map(|amount| amount.normalize()),
                 max_rate: account.max_rate.map(|rate| rate.normalize()),

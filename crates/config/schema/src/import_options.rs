@@ -36,6 +36,7 @@ const OPTIONS: &[&str] = &[
     "ignore_column",
     "remark",
     "ignore_note",
+    "skip_line",
     "from_note",
     "increment",
     "prefix_increment",
@@ -191,6 +192,8 @@ pub struct Profile {
     remarks: Vec<(String, Status)>,
     /// Normalized parts of notes, or sheet names.
     ignored_notes: Vec<String>,
+    /// The first words of the lines that are not read at all.
+    pub skipped_lines: Vec<String>,
     /// The effective date of rows without one, as given. Its meaning depends on `timezone`.
     pub from: Option<String>,
     /// A normalized part of the title that gives the effective date.
@@ -276,7 +279,8 @@ impl Profile {
     /// Whether an option takes several values.
     #[must_use]
     pub fn is_repeatable(option: &str) -> bool {
-        ["column", "ignore_column", "remark", "ignore_note", "prefix_increment", "origin", "band"].contains(&option)
+        ["column", "ignore_column", "remark", "ignore_note", "skip_line", "prefix_increment", "origin", "band"]
+            .contains(&option)
     }
 
     /// Splits the value of an option such as `column` into its subject and its meaning. Both may contain `=`.
@@ -310,6 +314,14 @@ impl Profile {
         self.options.retain(|(name, known)| *name != option || Self::is_repeatable(option) && known != value);
         self.options.push((option, value.to_owned()));
         Ok(())
+    }
+
+    /// Applies a valid option without storing it, unless another one has decided the same.
+    pub fn set_default(&mut self, option: &str, value: &str) {
+        let is_open = self.options.iter().all(|(name, given)| subject(name, given) != subject(option, value));
+        if is_open && self.set(option, value).is_ok() {
+            self.options.pop();
+        }
     }
 
     /// Adds a value of a repeatable option. The error says how to write it.
@@ -346,6 +358,8 @@ impl Profile {
             }
             _ if value.is_empty() => return Err("give the text to ignore"),
             "ignore_column" => self.columns.push((value.to_owned(), None)),
+            "skip_line" if !value.contains(char::is_alphanumeric) => return Err("give the first words of the line"),
+            "skip_line" => self.skipped_lines.push(value.to_owned()),
             _ => self.ignored_notes.push(normalized(value)),
         }
         Ok(())
@@ -463,8 +477,18 @@ impl Profile {
         in_zone(day, self.timezone.as_ref())
     }
 
-    /// The meaning that the operator gave to a remark.
+    /// The meaning that the operator gave to a remark, or to the same sentence with other amounts and dates.
     pub fn remark(&self, text: &str) -> Option<Status> {
+        self.exact_remark(text).or_else(|| {
+            let wanted = (!self.remarks.is_empty()).then(|| without_figures(text)).flatten()?;
+            let mut alike = self.remarks.iter().filter(|(remark, _)| without_figures(remark).as_ref() == Some(&wanted));
+            let (_, status) = alike.next()?;
+            alike.all(|(_, other)| other == status).then_some(*status)
+        })
+    }
+
+    /// The meaning that the operator gave to exactly this remark.
+    pub fn exact_remark(&self, text: &str) -> Option<Status> {
         let text = (!self.remarks.is_empty()).then(|| normalized(if text.is_empty() { EMPTY } else { text }))?;
         self.remarks.iter().rev().find(|(remark, _)| *remark == text).map(|(_, status)| *status)
     }
@@ -479,10 +503,18 @@ impl Profile {
 fn subject<'o>(option: &'o str, value: &str) -> (&'o str, String) {
     match option {
         "ignore_column" => ("column", normalized(value)),
-        "ignore_note" => (option, normalized(value)),
+        "ignore_note" | "skip_line" => (option, normalized(value)),
         _ if Profile::is_repeatable(option) => (option, normalized(Profile::split(value).map_or(value, |pair| pair.0))),
         _ => (option, String::new()),
     }
+}
+
+/// A remark with `#` for each amount and date; `None` if it is too short to be a sentence. A bare number stays, because
+/// it may be a status code.
+fn without_figures(remark: &str) -> Option<String> {
+    let is_figure = |word: &str| word.contains(|sign: char| sign.is_ascii_digit()) && word.parse::<u32>().is_err();
+    let words: Vec<&str> = remark.split_whitespace().map(|word| if is_figure(word) { "#" } else { word }).collect();
+    (words.len() > 2).then(|| words.join(" ").to_lowercase())
 }
 
 fn keyword<T, const N: usize>(text: &str, words: [(&str, T); N]) -> Option<T> {

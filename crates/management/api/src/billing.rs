@@ -123,6 +123,9 @@ pub struct Rerate {
     /// The deck for the outbound calls of `account`, instead of its current one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deck: Option<String>,
+    /// Rate the costs by the vendors' decks, instead of the prices by the customers'.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub vendor: bool,
     /// Post the difference. Otherwise it is only shown.
     #[serde(default)]
     pub post: bool,

@@ -45,7 +45,7 @@ pub struct Imported {
     /// What the operator should check.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// For a backup: the first thousand lines of the diff, one per row, starting with `+`, `~` or `-`.
+    /// For a backup or rows of a table: the first thousand lines of the diff, one per row, starting with `+`, `~` or `-`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<String>,
     /// The simulated effect on past calls, as lines of text, if requested.
@@ -115,6 +115,7 @@ impl ImportOption {
             ("column", field) => format!("Column `{subject}` holds `{field}`"),
             ("ignore_column", _) => format!("Skip column `{}`", self.value),
             ("ignore_note", _) => "Skip it; the rows and options reflect it".to_owned(),
+            ("skip_line", _) => "Leave this line out, also in later sheets".to_owned(),
             ("from_note", _) => "Take the date from this title, also in later sheets".to_owned(),
             ("remark", "open") => "The rate applies".to_owned(),
             ("remark", "closed") => "The prefix is blocked".to_owned(),
@@ -217,7 +218,8 @@ pub struct Imports {
 pub struct ImportState {
     /// The ID chosen by the client.
     pub id: String,
-    /// The kind of import: `rates`, `numbers`, `ported`, `dno`, `zones`, `users` or `backup`.
+    /// The kind of import: `rates`, `numbers`, `ported`, `dno`, `zones`, `users`, `backup`, or a table such as
+    /// `accounts`.
     pub what: String,
     /// The file name given by the client.
     pub file: String,

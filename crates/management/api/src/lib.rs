@@ -25,6 +25,7 @@ mod live;
 mod logins;
 mod mail;
 mod messaging;
+mod migration;
 mod numbers;
 mod operations;
 pub mod pcap;
@@ -83,6 +84,7 @@ pub use live::{
 pub use logins::{Invitation, Login, LoginPolicy, Logins, NewLogin};
 pub use mail::{Mail, MailCancel, MailFilter, MailInvoice, MailNotice, MailRetry, MailTest, Mails};
 pub use messaging::{AccountPresence, NewTextMessage, TextMessage, TextMessages, UserPresence};
+pub use migration::{MigrationCheck, MigrationDifference, MigrationFinding, MigrationQuery};
 pub use numbers::{NumberAction, NumberChange, NumberMatch, NumberSearch, NumberStock};
 pub use operations::{
     AddressDecision, CustomerAddress, CustomerAddresses, Disabling, Diversion, Hangup, HungUp, Intervention, Operation,

@@ -38,6 +38,7 @@ pub(crate) mod report;
 pub(crate) mod route;
 pub(crate) mod schedule;
 pub(crate) mod sinks;
+mod statements;
 mod states;
 pub(crate) mod tables;
 mod test_call;

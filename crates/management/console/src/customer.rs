@@ -68,7 +68,7 @@ async fn show(cx: Cx) -> Reply {
 async fn statement(cx: Cx) -> Reply {
     let name = cx.param("name");
     account::find(&cx, name)?;
-    let body = invoices::statement(&cx, name).await;
+    let body = html! { (invoices::statement(&cx, name).await) (invoices::vendor_statement(&cx, name).await) };
     cx.page_with(name, ui::link_button(customer_url(name), "Open the account"), body)
 }
 

@@ -181,6 +181,16 @@ impl Advice {
         });
         for (name, was) in old {
             advice.losses.extend(ledger.vendor_balance_loss(was, after.accounts().get(name).map(|row| &**row)));
+            if after
+                .accounts()
+                .get(name)
+                .is_some_and(|row| row.vendor_balance.is_some() && row.vendor_balance != was.vendor_balance)
+                && ledger.vendor_book(name).is_some_and(ledger::credit::Book::has_opening)
+            {
+                advice.warnings.push(format!(
+                    "account {name}: the opening vendor balance is already posted; use `tandem accounts pay --vendor`"
+                ));
+            }
             let Some(book) = ledger.books().book(name) else { continue };
             let balance = amount(book.balance(), Some(was.currency));
             match after.accounts().get(name) {

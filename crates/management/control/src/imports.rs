@@ -44,6 +44,8 @@ pub enum ImportOf {
     Zones(Option<String>),
     /// SIP users.
     Users(UserOptions, Permits),
+    /// Rows of one of [`importer::TableRows::KINDS`].
+    Table(schema::Kind, Permits),
     /// All tables, from a backup.
     Backup,
 }
@@ -59,11 +61,16 @@ impl ImportOf {
     /// rows belong to no account.
     #[must_use]
     pub const fn permits(&self) -> Option<Permits> {
-        if let Self::Numbers(_, permits) | Self::Users(_, permits) = self { Some(*permits) } else { None }
+        if let Self::Numbers(_, permits) | Self::Users(_, permits) | Self::Table(_, permits) = self {
+            Some(*permits)
+        } else {
+            None
+        }
     }
 
-    const fn as_str(&self) -> &'static str {
-        match self {
+    fn name(&self) -> String {
+        let name = match self {
+            Self::Table(kind, _) => return kind.plural(),
             Self::Rates { .. } => "rates",
             Self::Numbers(..) => "numbers",
             Self::Ported(_) => "ported",
@@ -71,7 +78,8 @@ impl ImportOf {
             Self::Zones(_) => "zones",
             Self::Users(..) => "users",
             Self::Backup => "backup",
-        }
+        };
+        name.to_owned()
     }
 }
 
@@ -168,7 +176,7 @@ impl Progress {
 /// One import.
 struct Entry {
     id: String,
-    what: &'static str,
+    what: String,
     file: String,
     author: api::Author,
     progress: Arc<Progress>,
@@ -191,7 +199,7 @@ impl Entry {
         };
         api::ImportState {
             id: self.id.clone(),
-            what: self.what.to_owned(),
+            what: self.what.clone(),
             file: self.file.clone(),
             author: self.author.clone(),
             stage: stage.to_owned(),
@@ -229,7 +237,7 @@ impl Imports {
         }
         let entry = Entry {
             id: id.to_owned(),
-            what: what.as_str(),
+            what: what.name(),
             file: file.to_owned(),
             author: api::Author::new(&by.token, &by.who),
             progress: Arc::default(),

@@ -1,17 +1,18 @@
 //! Statements, invoices and re-rating: takes the snapshots that the `invoicing` crate computes from, and commits its
 //! results through Raft.
 
+pub(crate) mod automatic;
 mod closing;
 mod corrections;
 mod listing;
-pub(crate) mod monthly;
 pub(crate) mod tax_reserves;
+mod vendors;
 
 use crate::ControlPlane;
 use crate::accounts::unknown;
 use api::{Principal, Problem, Rerate, Rerated, ReratedAccount};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
-use invoicing::{Billing, History, Invoice, Period, RerateOptions, Statement};
+use invoicing::{Billing, History, Invoice, Period, RerateOptions, Side, Statement};
 use ledger::credit::Day;
 use ledger::{BillingRecord, Change, LedgerEntry};
 use primitives::clock::{Now, Wall};
@@ -103,8 +104,13 @@ impl Invoicing {
     pub async fn rerate(&self, request: &Rerate) -> Result<Rerated, Problem> {
         let (options, mut accounts) = (self.options(request)?, Vec::new());
         self.store()?;
-        for account in self.selected(request.account.as_deref()) {
-            match self.rerate_one(&account, &options, request.post).await {
+        let side = if request.vendor { Side::Vendor } else { Side::Customer };
+        let mut selected = self.selected(request.account.as_deref());
+        if request.vendor && request.account.is_none() {
+            selected.retain(|name| self.is_vendor(name));
+        }
+        for account in selected {
+            match self.rerate_one(&account, side, &options, request.post).await {
                 Ok(one) if request.account.is_none() && one.result.as_ref().is_some_and(|it| it.calls == 0) => {}
                 Ok(one) => accounts.push(one),
                 Err(problem) if request.account.is_some() => return Err(problem),
@@ -136,13 +142,19 @@ impl Invoicing {
         Ok(RerateOptions { period, deck, reason, token })
     }
 
-    async fn rerate_one(&self, account: &str, options: &RerateOptions, post: bool) -> Result<ReratedAccount, Problem> {
+    async fn rerate_one(
+        &self,
+        account: &str,
+        side: Side,
+        options: &RerateOptions,
+        post: bool,
+    ) -> Result<ReratedAccount, Problem> {
         for _ in 0..ATTEMPTS {
             let options = options.clone();
-            let (result, change) = self.compute(account, move |billing| billing.rerate(&options)).await?;
+            let (result, change) = self.compute_on(side, account, move |billing| billing.rerate(&options)).await?;
             let preview = ReratedAccount { account: account.to_owned(), result: Some(result), ..Default::default() };
             let Some(change) = change.filter(|_| post) else { return Ok(preview) };
-            if let Some(record) = self.commit(account, change).await? {
+            if let Some(record) = self.commit(&side.book_name(account), change).await? {
                 return Ok(ReratedAccount { posted: true, credit_note: record.number(), ..preview });
             }
         }
@@ -177,9 +189,19 @@ impl Invoicing {
         name: &str,
         job: impl FnOnce(&Billing<'_>) -> Result<T, invoicing::Error> + Send + 'static,
     ) -> Result<T, Problem> {
+        self.compute_on(Side::Customer, name, job).await
+    }
+
+    /// Like [`Self::compute`], for either of the account's balances.
+    async fn compute_on<T: Send + 'static>(
+        &self,
+        side: Side,
+        name: &str,
+        job: impl FnOnce(&Billing<'_>) -> Result<T, invoicing::Error> + Send + 'static,
+    ) -> Result<T, Problem> {
         let view = self.tables.view();
         let account = view.account(name).cloned().ok_or_else(|| unknown(view.tables(), name))?;
-        self.compute_for(account, job).await
+        self.compute_for(side, account, job).await
     }
 
     /// All billing records and ledger entries of an account, oldest first.
@@ -194,15 +216,17 @@ impl Invoicing {
     /// Like [`Self::compute`], for a row that need not be in the tables.
     async fn compute_for<T: Send + 'static>(
         &self,
+        side: Side,
         account: Arc<Account>,
         job: impl FnOnce(&Billing<'_>) -> Result<T, invoicing::Error> + Send + 'static,
     ) -> Result<T, Problem> {
         let (view, store, now) = (self.tables.view(), self.store()?, self.now());
-        let (records, entries) = self.past(&account.name).await?;
-        let book = self.tables.books().book(&account.name).cloned().unwrap_or_default();
+        let name = side.book_name(&account.name);
+        let (records, entries) = self.past(&name).await?;
+        let book = self.tables.books().book(&name).cloned().unwrap_or_default();
         let run = move || {
             let history = History::parse(&records)?;
-            job(&Billing { view: &view, account: &account, book, entries, history, store: &*store, now })
+            job(&Billing { view: &view, account: &account, book, side, entries, history, store: &*store, now })
         };
         let result = tokio::task::spawn_blocking(run).await;
         result.map_err(|error| Problem::new(500, format!("internal error: {error}")))?.map_err(|error| problem(&error))

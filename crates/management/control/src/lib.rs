@@ -34,6 +34,7 @@ mod machine;
 pub mod mail;
 mod memory;
 pub mod messages;
+mod migration;
 pub mod numbers;
 pub mod operations;
 pub mod payments;

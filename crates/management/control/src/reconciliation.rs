@@ -1,7 +1,7 @@
 //! Reads a partner's uploaded CDR file and compares it with the CDR store. The `cdr-reports` crate does the comparison.
 
 use crate::cdr_search::problem;
-use crate::reports::{complete_until, times, timezone, with_store};
+use crate::reports::{complete_until, in_slot, times, timezone, with_store};
 use crate::{ControlPlane, Upload};
 use api::{Problem, ReconcileQuery, ReconciliationDifference, ReconciliationFinding, show_time};
 use cdr::Amount;
@@ -33,12 +33,40 @@ pub async fn reconcile(
     let file = query.file.clone().unwrap_or_else(|| "the body".to_owned());
     let (party, period) = scope(tables.view().tables(), query)?;
     with_store(control, SLOTS.acquire(None), move |store| {
-        let theirs = read(Path::new(&file), profile, upload)?;
+        let theirs = read(Calls::new(Path::new(&file)), profile, upload)?;
         let result = cdr_reports::reconcile::reconcile(store, &party, &theirs, period).map_err(problem)?;
         let mut notes = notes(&theirs, &result);
         let lag = complete_until(store, result.period.start, result.period.end);
         notes.extend(lag.map(|time| format!("the CDR store is behind: our calls after {time} may be missing")));
         Ok(present(result, notes))
+    })
+    .await
+}
+
+/// Compares the CDRs of another switch with what our tables would do. The result reveals costs.
+///
+/// # Errors
+/// The file is invalid or ambiguous, or the node is busy with another comparison.
+pub async fn simulate(
+    tables: &raft_store::Handle,
+    query: api::MigrationQuery,
+    profile: Profile,
+    upload: Upload,
+) -> Result<api::MigrationCheck, Problem> {
+    let view = tables.view();
+    in_slot(SLOTS.acquire(None), move || {
+        let file = read(Calls::of_switch(Path::new(query.file.as_deref().unwrap_or("the body"))), profile, upload)?;
+        if file.calls.is_empty() {
+            return Err(Problem::new(422, "the file has no answered calls").hint("check its column of durations"));
+        }
+        let mut result = crate::migration::check(&view, &file, query.current_rates.then(api::now));
+        result.differences.retain(|_| query.differences);
+        result.notes.extend(file_notes(&file));
+        let lacking = ["amount", "vendor", "cost"]
+            .into_iter()
+            .filter(|field| file.report.columns.iter().all(|(_, it)| *it != Some(field)));
+        result.notes.extend(lacking.map(|field| format!("the file has no column `{field}`, so that is not compared")));
+        Ok(result)
     })
     .await
 }
@@ -73,11 +101,11 @@ fn scope(tables: &Tables, query: ReconcileQuery) -> Result<(Party, Option<Range<
     }
 }
 
-fn read(file: &Path, profile: Profile, mut upload: Upload) -> Result<CallList, Problem> {
+fn read(reader: Calls, profile: Profile, mut upload: Upload) -> Result<CallList, Problem> {
     let memory = crate::upload_memory();
     let parse = move |bytes| crate::workbook::parse(bytes, memory);
     let reading = Reading { profile, memory: Some(memory), workbook: Some(Box::new(parse)), ..Reading::default() };
-    let mut reader = Calls::new(file).with(reading);
+    let mut reader = reader.with(reading);
     while !reader.has_failed()
         && let Some(piece) = upload.read()?
     {
@@ -86,13 +114,19 @@ fn read(file: &Path, profile: Profile, mut upload: Upload) -> Result<CallList, P
     reader.finish().map_err(|errors| Problem::of_tables(&errors))
 }
 
-fn notes(theirs: &CallList, result: &Reconciliation) -> Vec<String> {
+/// How a file was read.
+fn file_notes(theirs: &CallList) -> Vec<String> {
     let columns = theirs.report.columns.iter().filter_map(|(header, field)| Some(format!("{header}={}", (*field)?)));
     let mut notes = vec![format!("columns: {}", columns.collect::<Vec<_>>().join(", "))];
     notes.extend(theirs.report.notes.iter().cloned());
     if theirs.unanswered > 0 {
         notes.push(format!("calls skipped because they have no duration and no charge: {}", theirs.unanswered));
     }
+    notes
+}
+
+fn notes(theirs: &CallList, result: &Reconciliation) -> Vec<String> {
+    let mut notes = file_notes(theirs);
     if theirs.calls.iter().all(|call| call.amount.is_none()) {
         notes.push("the file has no column `amount`, so its amounts are estimated at our rates".to_owned());
     }

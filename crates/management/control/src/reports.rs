@@ -167,13 +167,21 @@ pub(crate) async fn with_store<T: Send + 'static>(
     job: impl FnOnce(&dyn Store) -> Result<T, Problem> + Send + 'static,
 ) -> Result<T, Problem> {
     let store = control.cdr_store().ok_or_else(switched_off)?;
+    in_slot(slot, move || job(&*store)).await
+}
+
+/// Runs a job at low priority, once it has a slot.
+pub(crate) async fn in_slot<T: Send + 'static>(
+    slot: impl Future<Output = Slot> + Send,
+    job: impl FnOnce() -> Result<T, Problem> + Send + 'static,
+) -> Result<T, Problem> {
     let Ok(slot) = tokio::time::timeout(WAIT, slot).await else {
         metrics::counter!("tandem_queue_full_total", "queue" => "reports").increment(1);
         return Err(Problem::new(503, "this node is busy with other reports").hint("try again later"));
     };
     let job = tokio::task::spawn_blocking(move || {
         let _held = (slot, raft_store::LowPriority::begin());
-        job(&*store)
+        job()
     });
     job.await.map_err(|error| Problem::new(500, format!("internal error: {error}")))?
 }

@@ -101,7 +101,7 @@ fn dialled(record: &Cdr) -> Option<Made> {
 }
 
 /// Normalises the numbers; `None` if the call's trunk no longer exists.
-fn made(view: &View, call: &Made) -> Option<Made> {
+pub(crate) fn made(view: &View, call: &Made) -> Option<Made> {
     let origin = Origin::Trunk(view.trunk(&call.trunk)?);
     let called = translate::called(view, origin, &call.called).ok()?.number;
     let presented = Presented { from: &call.caller, asserted: None, privacy: false, notation: view.notation(origin) };

@@ -33,6 +33,7 @@ mod route_health;
 mod rows;
 mod tables;
 mod tokens;
+mod vendors;
 mod voicemail;
 
 use crate::auth::Guard;
@@ -90,6 +91,7 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     routes.extend(events::routes());
     routes.extend(accounts::routes());
     routes.extend(invoices::routes());
+    routes.extend(vendors::routes());
     routes.extend(invoice_files::routes());
     routes.extend(mail::routes());
     routes.extend(messages::routes());

@@ -19,7 +19,7 @@ pub use forwarders::Forwarder;
 pub(crate) use forwarders::forwarders;
 pub use gate::is_domestic_lrn;
 pub(crate) use planner::{onward, plan, ported};
-pub use replay::{Made, Tried, replay};
+pub use replay::{Made, Replayer, Tried, replay};
 pub use repriced::{Repricing, repriced};
 pub use restrictions::is_well_known_emergency;
 

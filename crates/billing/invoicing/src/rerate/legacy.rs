@@ -157,7 +157,7 @@ impl Billing<'_> {
 }
 
 /// The digits by which a charge was rated: the first of the row's numbers that has the prefix of its rate.
-fn rated_number(row: &Cdr, charge: &Charge) -> Option<Prefix> {
+pub(super) fn rated_number(row: &Cdr, charge: &Charge) -> Option<Prefix> {
     let (lrn, own) = (row.get(Column::Lrn), charge.number.as_str());
     let main = [lrn, row.get(Column::CalledE164), own, row.get(Column::CalledOut)];
     let numbers = if charge.is_main { &main[..] } else { &[own, lrn][..] };

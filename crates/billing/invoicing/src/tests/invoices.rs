@@ -194,3 +194,30 @@ fn correction_of_a_cdr_is_invoiced() {
     world.call("01-20T10:01", "-4", &[(Column::Answered, ""), (Column::Corrects, "1")]);
     assert_eq!(lines(&world.close("2027-01")), ["calls 6.00"]);
 }
+
+#[test]
+fn every_destination_has_a_named_line_until_they_are_too_many_for_one_invoice() {
+    let world = World::new("EUR", "");
+    let lines = |destinations: usize, rates: usize| {
+        world.with(|billing| {
+            let mut sums = billing.call_sums("2027-01".parse().unwrap());
+            for call in 0..destinations * rates {
+                let (name, rate) = (format!("Ghana {}", call % destinations), (1 + call / destinations).to_string());
+                let row = Cdr::default().with(&[
+                    (Column::Payer, "acme"),
+                    (Column::SellPrefix, "233"),
+                    (Column::SellDestination, &name),
+                    (Column::SellRate, &rate),
+                    (Column::SellAmount, "1"),
+                    (Column::Currency, "EUR"),
+                ]);
+                sums.add(&billing.calls(), &row);
+            }
+            assert_eq!(sums.total().amount, money(&(destinations * rates).to_string()));
+            let lines = sums.lines();
+            assert!(lines.iter().all(|line| line.text.description.starts_with("Calls to Ghana")));
+            lines.len()
+        })
+    };
+    assert_eq!([lines(260, 2), lines(2_600, 2), lines(5_001, 1)], [520, 2_600, 1]);
+}

@@ -25,7 +25,7 @@ fn each_rate_has_a_line_whose_unit_price_explains_its_amount() {
             (&*it.description, it.calls.unwrap(), it.quantity.as_deref().unwrap(), it.unit_price.as_deref().unwrap())
         })
         .collect();
-    assert_eq!(shown, [("Calls to +44", 1, "2", "2.00"), ("Calls to North America", 1, "1", "1.25")]);
+    assert_eq!(shown, [("Calls to +44 (United Kingdom)", 1, "2", "2.00"), ("Calls to North America", 1, "1", "1.25")]);
     assert_eq!(
         lines[1].note.as_deref(),
         Some("Average price, including any connect and short-call fees; the rate is 1.00 per minute")

@@ -70,6 +70,7 @@ fn one_pass_for_all_accounts_gives_the_same_invoice() {
     let (period, shared) = ("2027-03".parse().unwrap(), SharedTotals::new(Arc::new(world.store.0.clone())).unwrap());
     let closing = world.with(|it| {
         let billing = Billing {
+            side: crate::Side::Customer,
             store: &shared,
             book: it.book.clone(),
             entries: it.entries.clone(),

@@ -202,7 +202,12 @@ impl Book {
 
     /// Takes the opening balance from the account's row, once. Returns whether it did.
     pub(crate) fn open(&mut self, account: &Account) -> bool {
-        let opening = if self.opening.is_none() { account.balance } else { None };
+        self.open_with(account.balance)
+    }
+
+    /// Like [`Self::open`], for any of the row's balances.
+    pub(crate) fn open_with(&mut self, balance: Option<rust_decimal::Decimal>) -> bool {
+        let opening = balance.filter(|_| self.opening.is_none());
         self.opening = self.opening.or(opening.map(Money::of_charge));
         opening.is_some()
     }

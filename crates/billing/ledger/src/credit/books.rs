@@ -18,6 +18,8 @@ const REMEMBERED: usize = 4096;
 
 /// Begins the name of a book that allocates the seconds of a bundle, and is no balance.
 pub(crate) const BUNDLE_PREFIX: &str = "bundle:";
+/// Begins the name of a vendor balance.
+pub(crate) const VENDOR_PREFIX: &str = "vendor:";
 
 /// An operation on the balances.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -177,7 +179,8 @@ impl Books {
         let terms = row.map(|row| self.terms(row)).unwrap_or_default();
         let is_new = !self.books.contains_key(account);
         let book = self.books.entry(account.clone()).or_default();
-        let is_opened = row.is_some_and(|row| book.open(row));
+        let as_vendor = || tables.accounts().get(account.strip_prefix(VENDOR_PREFIX)?)?.vendor_balance;
+        let is_opened = book.open_with(row.map_or_else(as_vendor, |row| row.balance));
         let is_changed = match entry {
             Entry::Open { .. } | Entry::Settle { .. } => false,
             Entry::Pay { amount, .. } => {

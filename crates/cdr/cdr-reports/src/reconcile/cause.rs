@@ -3,6 +3,7 @@
 use crate::reconcile::ours::{OurCall, billed};
 use cdr::Amount;
 use importer::{CallList, PartnerCall};
+use rating::Tariff;
 
 /// The billing increments in common use, as initial and next seconds.
 const INCREMENTS: [(u64, u64); 13] = [
@@ -83,7 +84,7 @@ impl Precision {
             let is_rounded = |ms: u64| billed(ms.saturating_sub(duration_ms), increments) * 1_000 <= ms + duration_ms;
             list.calls.iter().filter(|call| is_rounded(call.duration_ms)).count() * 10 >= list.calls.len() * 9
         });
-        Self { duration_ms, amount: 10_u64.pow(6 - list.amount_decimals.clamp(2, 6)), is_usual }
+        Self { duration_ms, amount: last_place(list.amount_decimals), is_usual }
     }
 
     fn is_about(self, their: &PartnerCall, duration_ms: u64) -> bool {
@@ -114,18 +115,43 @@ impl Precision {
 
     /// Why the amounts differ for the same duration; `None` if theirs is ours rounded to the file's decimal places.
     pub(crate) fn price_cause(self, their: Amount, our: &OurCall) -> Option<Cause> {
-        let is = |amount: Amount| their.0.abs_diff(amount.0) <= self.amount.div_ceil(2);
-        let with_increments = |increments| is(our.price_of_billed(billed(our.duration_ms, increments)));
-        if is(our.amount) {
-            None
-        } else if their.0.abs_diff(our.amount.0) < self.amount {
-            Some(Cause::Rounding)
-        } else if is(our.amount - our.connect_fee) {
-            Some(Cause::ConnectFee)
-        } else if INCREMENTS.into_iter().any(with_increments) {
-            Some(Cause::Increments)
-        } else {
-            Some(Cause::Rate)
-        }
+        let with_increments = |increments| our.price_of_billed(billed(our.duration_ms, increments));
+        amount_cause((their, self.amount), [our.amount, our.amount - our.connect_fee], with_increments)
+    }
+}
+
+/// The value of the last of so many decimal places, in millionths.
+fn last_place(decimals: u32) -> u64 {
+    10_u64.pow(6 - decimals.clamp(2, 6))
+}
+
+/// Why an amount with `decimals` places is not the `price` of a call by `tariff`; `None` if it is that price, rounded.
+pub fn tariff_cause(
+    (their, decimals): (Amount, u32),
+    tariff: Tariff,
+    price: impl Fn(Tariff) -> Amount,
+) -> Option<Cause> {
+    let seconds = |step: u64| u32::try_from(step).unwrap_or(1);
+    let with_increments = |(initial, next)| price(Tariff { initial: seconds(initial), next: seconds(next), ..tariff });
+    let without_fee = Tariff { connect_fee: 0.into(), ..tariff };
+    amount_cause((their, last_place(decimals)), [price(tariff), price(without_fee)], with_increments)
+}
+
+fn amount_cause(
+    (their, last_place): (Amount, u64),
+    [our, without_fee]: [Amount; 2],
+    with_increments: impl Fn((u64, u64)) -> Amount,
+) -> Option<Cause> {
+    let is = |amount: Amount| their.0.abs_diff(amount.0) <= last_place.div_ceil(2);
+    if is(our) {
+        None
+    } else if their.0.abs_diff(our.0) < last_place {
+        Some(Cause::Rounding)
+    } else if is(without_fee) {
+        Some(Cause::ConnectFee)
+    } else if INCREMENTS.into_iter().map(with_increments).any(is) {
+        Some(Cause::Increments)
+    } else {
+        Some(Cause::Rate)
     }
 }

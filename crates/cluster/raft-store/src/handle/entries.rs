@@ -38,7 +38,10 @@ impl Handle {
         after: Option<Position>,
         limit: usize,
     ) -> Result<Vec<LedgerEntry>, Error> {
-        let zone = self.view().account(account).and_then(|row| row.timezone.clone());
+        let zone = self
+            .view()
+            .account(ledger::vendor::account_of(account).unwrap_or(account))
+            .and_then(|row| row.timezone.clone());
         let (replica, account) = (Arc::clone(&self.shared.core.replica), account.to_owned());
         let read = move || {
             let selects = |entry: &LedgerEntry| {

@@ -53,7 +53,7 @@ impl Handle {
     pub async fn open_accounts(&self) -> Result<(), Error> {
         loop {
             let view = self.view();
-            let open = |account: &Name| Entry::Open { account: account.clone() };
+            let open = |account: Name| Entry::Open { account };
             let entries: Vec<Entry> = self.ledger().unopened(view.tables()).take(OPENED).map(open).collect();
             let is_last = entries.len() < OPENED;
             if !entries.is_empty() {

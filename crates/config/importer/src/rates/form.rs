@@ -4,7 +4,9 @@ mod checks;
 mod row;
 mod short_calls;
 
+use super::countries::CountryCheck;
 use super::header::names_destinations;
+use super::layouts::KnownLayout;
 use super::notes::{Dating, Notes, effective_date};
 use super::prefixes::Prefixes;
 use super::prices::{PriceColumn, price_columns};
@@ -30,7 +32,7 @@ use crate::sheet::{Form, Note};
 use crate::spelling::plain;
 use crate::survey::Survey;
 use checks::check_setup_charge;
-use primitives::clock::{DAY_MS, Wall};
+use primitives::clock::Wall;
 use rust_decimal::Decimal;
 use rustc_hash::FxHashMap;
 use schema::Price;
@@ -43,6 +45,8 @@ use schema::time::show_short;
 pub(super) struct RateForm {
     list: RateList,
     profile: Profile,
+    known_layout: Option<&'static KnownLayout>,
+    countries: CountryCheck,
     prefixes: Prefixes,
     remarks: Remarks,
     review: Review,
@@ -133,9 +137,6 @@ impl Sums {
     }
 }
 
-/// How far from today a current sheet usually begins.
-const NEAR_MS: u64 = 21 * DAY_MS;
-
 /// The hint in the error for a file with several currencies.
 const ONE_CURRENCY: &str = "import each currency into a separate deck";
 
@@ -169,6 +170,21 @@ impl Form for RateForm {
 
     const ROW_BYTES: usize = 400;
 
+    const CAN_SKIP_LINES: bool = true;
+
+    fn recognise(&mut self, head: &[u8], profile: &mut Profile) {
+        self.known_layout = self.known_layout.or_else(|| KnownLayout::recognise(head, profile));
+    }
+
+    /// A signature or an address may reach into the columns of the prefix and the rate.
+    fn is_text(cells: &Cells<'_>) -> bool {
+        let is_text =
+            |text: &str| text.is_empty() || text.starts_with(char::is_alphabetic) && text.contains([' ', ':']);
+        [PREFIX, COUNTRY_CODE, RATE].into_iter().all(|column| is_text(cells.text(column)))
+            && [PREFIX, RATE].into_iter().any(|column| cells.text(column).contains(':'))
+            && (cells.text(RATE).is_empty() || crate::money::money(cells.text(RATE), None).is_err())
+    }
+
     fn settle(layout: &mut Layout) {
         let adopt = |layout: &mut Layout, column: usize, header: &str| {
             let found = layout.unmapped.iter().copied().find(|place| plain(&layout.headers[*place]) == header);
@@ -187,8 +203,12 @@ impl Form for RateForm {
             adopt(layout, AREA_CODE, "nxx");
         }
         adopt(layout, RATE, "rates");
-        if is(layout, RATE, "pricen") {
-            adopt(layout, FIRST_RATE, "price1");
+        adopt(layout, RATE, "nextrate");
+        adopt(layout, RATE, "nextprice");
+        for (next, first) in [("pricen", "price1"), ("nextrate", "initialrate"), ("nextprice", "firstprice")] {
+            if is(layout, RATE, next) {
+                adopt(layout, FIRST_RATE, first);
+            }
         }
         for code in [NPANXX, AREA_CODE, COUNTRY_CODE] {
             if layout.place(PREFIX).is_none() {
@@ -253,7 +273,7 @@ impl Form for RateForm {
         self.check_units(layout, errors);
         self.check_dates(layout, errors);
         self.prefixes = Prefixes::of(layout, &self.profile);
-        (self.remarks, self.review) = (Remarks::of(layout), Review::of(layout));
+        (self.remarks, self.review) = (Remarks::of(layout, self.known_layout), Review::of(layout));
         // An area column holds either codes or names.
         for (column, kind) in [(DESTINATION, Kind::Name), (AREA, Kind::Identifier)] {
             if let Some(place) = layout.place(column).filter(|_| !layout.is_explicit(column)) {
@@ -297,6 +317,9 @@ impl Form for RateForm {
         self.review.row(cells, name, errors);
         let codes = self.prefixes.read(cells, name, errors);
         let known = codes.as_deref().unwrap_or_default();
+        if self.profile.prefix.is_none() {
+            self.countries.row(cells, known, &self.profile, errors);
+        }
         if (self.last.is_empty() || !is_code_alone(cells)) && self.read(cells, known, errors).is_err() {
             return self.last.clear();
         }
@@ -350,6 +373,10 @@ impl Form for RateForm {
             );
         }
         let Report { columns, mut notes, mut warnings } = report;
+        if let Some(KnownLayout { name, source, caution, .. }) = self.known_layout {
+            notes.insert(0, format!("read with the layout of {name}. Source: {source}"));
+            warnings.extend(caution.clone());
+        }
         warnings.extend(self.duplicates.note("prefixes with two rates, of which --duplicates chose one"));
         warnings.extend(self.unpriced.note("empty prices, for which another column or a shorter prefix applies"));
         warnings.extend(self.free.note("prefixes with a rate of zero"));
@@ -382,6 +409,8 @@ impl RateForm {
         Self {
             list: RateList { now, begin: from, ..RateList::new(deck, replace) },
             profile: Profile::default(),
+            known_layout: None,
+            countries: CountryCheck::default(),
             prefixes: Prefixes::default(),
             remarks: Remarks::default(),
             review: Review::default(),
@@ -457,16 +486,9 @@ impl RateForm {
                 let what = format!("the date can be {one} or {other}, and no other date in the file settles it");
                 errors.line(first.line, what, "choose with --dates day-first or --dates month-first".into());
                 errors.offer(Answer::each("dates", &["day-first", "month-first"]));
-                // Only US carriers price by jurisdiction. Any other sheet most likely begins close to today.
-                let is_us = first.price.qualifier.jurisdiction().is_some();
-                let is_near = |order| {
-                    date.and_then(|date| date.begin(order, None))
-                        .is_some_and(|at| at.0.abs_diff(self.list.now.0) < NEAR_MS)
-                };
-                match [DateOrder::DayFirst, DateOrder::MonthFirst].map(is_near) {
-                    [true, false] if !is_us => errors.propose(0),
-                    [false, is_near] if is_near || is_us => errors.propose(1),
-                    _ => {}
+                // Only US carriers price by jurisdiction.
+                if first.price.qualifier.jurisdiction().is_some() {
+                    errors.propose(1);
                 }
             }
             (None, None) => {}

@@ -5,7 +5,7 @@
 
 use super::figures::USUAL_SECONDS;
 use super::remark::known;
-use super::review::flag;
+use super::review::is_deletion_mark;
 use super::vocabulary::{
     BOILERPLATE, Concern, IDENTIFIERS, OTHER_UNITS, PRICE_HEADERS, PRICING_WORDS, START, SUPERSEDED, Words,
 };
@@ -18,14 +18,17 @@ use crate::phrase::header_words;
 use crate::preview::{Answer, Preview, Question};
 use crate::spelling::words;
 use crate::survey::Survey;
+use crate::values::flag;
 use crate::values::steps;
 use jiff::tz::TimeZone;
 use schema::country::code_of;
 use schema::error::Error;
+use schema::import_options::Status;
 
 static PREFIXES: Words = Words::new("prefi* code* digit* dial* numer* number* pattern e164 destination");
 static NOT_RATES: Words = Words::new("sms mms message month* asr acd tax vat minimum");
 static BLOCKS: Words = Words::new("block* restrict* clos* suspend* banned forbidden blacklist* inactive gesperrt");
+static ACTIONS: Words = Words::new("action* aktion operation op status change* indicator flag mark command");
 static ALLOWS: Words = Words::new("routable allow* available enable* supported aktiv");
 static FIRST: Words = Words::new("min minim* init* first mcd");
 static STEPS: Words = Words::new("inc incr* int next sub* step* round* resolution");
@@ -68,6 +71,19 @@ impl Candidate<'_> {
 
     fn concern(&self) -> Option<Concern> {
         Concern::of(&self.words).next()
+    }
+
+    /// Whether the column may delete or block a rate, in this sheet or a later one.
+    fn may_withdraw(&self) -> bool {
+        let is_mark = |text: &&str| {
+            let is_letter = text.len() == 1 && text.starts_with(char::is_alphabetic) && flag(text).is_none();
+            is_letter || is_deletion_mark(text) || known(text).is_some_and(|status| status != Status::Open)
+        };
+        self.says(&ACTIONS)
+            || self.says(&BLOCKS)
+            || self.says(&ALLOWS)
+            || self.concern() == Some(Concern::Blocking)
+            || self.values.iter().any(is_mark)
     }
 
     fn has_prefixes(&self) -> bool {
@@ -210,7 +226,7 @@ impl<'s> Table<'s> {
         if column.has_amounts() {
             return None;
         }
-        if column.says(&INTERNAL) && !column.says(&AMOUNTS) && column.concern().is_none() {
+        if column.says(&INTERNAL) && !column.says(&AMOUNTS) && column.concern().is_none() && !column.may_withdraw() {
             return Some(Meaning::Skip);
         }
         let is_flag = column.words.len() == 1 && column.all(|text| flag(text).is_some());
@@ -229,6 +245,10 @@ impl<'s> Table<'s> {
         } else {
             self.text(place)?
         };
+        if matches!(field, UNUSED | "destination") && column.may_withdraw() {
+            // As a status, each unknown value is asked about.
+            return Some(Meaning::Field("status"));
+        }
         (matches!(field, UNUSED | "status") || !self.has(field)).then_some(Meaning::Field(field))
     }
 

@@ -1,12 +1,12 @@
 //! The qualifier of a row of a rate sheet, from its columns for origin, jurisdiction and time band.
 
 use super::prices::jurisdiction;
-use super::review::flag;
 use super::spellings::{BAND, BAND_HOURS, JURISDICTION, ORIGIN, ORIGIN_PREFIXES, SURCHARGE};
 use crate::cells::{AlreadyReported, Cells};
 use crate::columns::Layout;
 use crate::file_errors::{FileErrors, begin};
 use crate::preview::Answer;
+use crate::values::flag;
 use crate::values::{Read, problem, question};
 use crate::zones::{caller_prefixes, name_of};
 use schema::digits::Prefix;

@@ -1,6 +1,7 @@
 //! The status of a row, from its remarks and flags and from a word in place of its price.
 
-use super::review::{describes, flag, is_change};
+use super::layouts::{ColumnRule, KnownLayout};
+use super::review::{describes, is_change};
 use super::spellings::{CLOSED, DELETED, OPEN, STATUS};
 use super::vocabulary::{self, CHANGES, Concern, FILLER};
 use crate::cells::{AlreadyReported, Cells, is_nothing, is_struck};
@@ -8,6 +9,7 @@ use crate::file_errors::{FileErrors, excerpt};
 use crate::money::{Money, money};
 use crate::preview::Answer;
 use crate::spelling::words;
+use crate::values::flag;
 use schema::import_options::{EMPTY, Profile, Status, quoted};
 
 /// The most unknown remarks reported per column. The others appear once these are resolved.
@@ -23,6 +25,8 @@ pub(super) struct Remarks {
 struct Source {
     place: usize,
     holds: Holds,
+    /// The values that a known layout allows.
+    rule: Option<&'static ColumnRule>,
     /// A cache of the last remark whose meaning did not depend on its row.
     last: Option<(String, Status)>,
     reported: Vec<String>,
@@ -40,7 +44,7 @@ enum Holds {
 }
 
 impl Remarks {
-    pub(super) fn of(layout: &crate::columns::Layout) -> Self {
+    pub(super) fn of(layout: &crate::columns::Layout, known: Option<&'static KnownLayout>) -> Self {
         let remarks = layout.places(STATUS).map(|place| match &*words(&layout.headers[place]).collect::<String>() {
             "change" => (place, Holds::Changes),
             "state" => (place, Holds::States),
@@ -54,7 +58,10 @@ impl Remarks {
         let flags = flags
             .into_iter()
             .flat_map(|(field, yes, no)| layout.places(field).map(move |place| (place, Holds::Flags(yes, no))));
-        let source = |(place, holds)| Source { place, holds, last: None, reported: Vec::new() };
+        let source = |(place, holds): (usize, Holds)| {
+            let rule = known.filter(|_| holds == Holds::Remarks).and_then(|known| known.rule(&layout.headers[place]));
+            Source { place, holds, rule, last: None, reported: Vec::new() }
+        };
         Self { columns: remarks.chain(flags).map(source).collect() }
     }
 
@@ -99,6 +106,7 @@ impl Source {
         }
         let is_blank = text.is_empty() || is_nothing(text);
         let status = profile.remark(text).or_else(|| match (self.holds, flag(text)) {
+            _ if self.rule.is_some() => self.rule?.status(text, self.last.as_ref().map(|(last, _)| &**last)),
             (Holds::Flags(yes, no), Some(is_set)) => Some(if is_set { yes } else { no }),
             // An empty cell in a column that flags open prefixes is ambiguous.
             (Holds::Flags(Status::Open, _), None) if is_blank => None,
@@ -117,6 +125,7 @@ impl Source {
             (is_abbreviation || is_name) && Concern::of(&words(text).collect::<Vec<_>>()).next().is_none()
         };
         match self.holds {
+            _ if self.rule.is_some() => false,
             Holds::Flags(..) => false,
             Holds::States => is_state() || describes(text, name),
             Holds::Remarks | Holds::Changes => describes(text, name),
@@ -130,6 +139,12 @@ impl Source {
         }
         self.reported.push(text.to_owned());
         let (shown, ignore) = (excerpt(text, 120), layout.ignore_option(self.place));
+        if let Some(rule) = self.rule {
+            let what = format!("{shown:?} cannot be imported: {}", rule.otherwise);
+            let hint = format!("correct the file, or accept the difference with {ignore}");
+            errors.cell(cells.line(), self.place, &layout.headers[self.place], what, hint);
+            return errors.offer([layout.ignore_answer(self.place)]);
+        }
         let (what, hint) = if text.is_empty() {
             (
                 "the flag is empty".to_owned(),

@@ -14,6 +14,7 @@ use crate::file_errors::{FileErrors, begin};
 use crate::money::is_zero;
 use crate::phrase::header_words;
 use crate::spelling::{plain, words};
+use crate::values::flag;
 use crate::values::whole;
 
 /// The kind of content that a column's header indicates.
@@ -186,6 +187,7 @@ impl Kind {
             Self::Unknown if is_change(&words) || describes(text, name) => None,
             Self::Unknown => by_figures(text).or_else(by_words).or(Some(Concern::Unknown)),
             Self::Other(concern) => Some(concern),
+            Self::Unused | Self::Category | Self::Name if is_deletion_mark(text) => Some(Concern::Blocking),
             Self::Unused if is_zero(text) || flag(text) == Some(false) => None,
             Self::Unused if text.contains(char::is_alphabetic) => Self::Name.concern(text, name),
             Self::Unused => by_figures(text).or(Some(Concern::Unknown)),
@@ -218,14 +220,9 @@ fn by_figures(text: &str) -> Option<Concern> {
     concern.or_else(|| is_currency().then_some(Concern::Currency))
 }
 
-/// Reads a yes or a no.
-pub(super) fn flag(text: &str) -> Option<bool> {
-    let is = |words: &[&str]| words.iter().any(|word| word.eq_ignore_ascii_case(text));
-    match () {
-        () if is(&["y", "yes", "1", "1.0", "true", "x", "ja", "oui", "wahr", "✓", "✔"]) => Some(true),
-        () if is(&["n", "no", "0", "0.0", "false", "nein", "non", "falsch"]) => Some(false),
-        () => None,
-    }
+/// Whether a cell is a common abbreviation for a deleted or blocked row.
+pub(super) fn is_deletion_mark(text: &str) -> bool {
+    ["d", "del", "rem", "blk"].iter().any(|mark| mark.eq_ignore_ascii_case(text))
 }
 
 /// Whether a remark only says how the price has moved: `Increase`, `No change`, `New code`.

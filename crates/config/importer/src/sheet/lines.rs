@@ -6,6 +6,16 @@ use crate::columns::{Layout, Schema};
 use crate::file_errors::FileErrors;
 use crate::record::Record;
 use crate::spelling::words;
+use schema::import_options::Profile;
+
+/// Whether a line begins with the words of a `skip_line` option.
+pub(super) fn is_left_out(profile: &Profile, line: impl Fn() -> String) -> bool {
+    let Some(line) = (!profile.skipped_lines.is_empty()).then(line) else { return false };
+    profile.skipped_lines.iter().any(|start| {
+        let mut line = words(&line);
+        words(start).all(|word| line.next() == Some(word))
+    })
+}
 
 /// Passes a CSV record to the import format. Returns whether it is a data row rather than a heading or note.
 pub(super) fn take<F: Form>(
@@ -15,11 +25,23 @@ pub(super) fn take<F: Form>(
     record: &Record,
     errors: &mut FileErrors,
 ) -> bool {
-    let cells = Cells { layout, record };
-    if is_total::<F>(&cells) {
-        return false;
+    let known_errors = errors.count();
+    let is_row = !is_total(schema, &Cells { layout, record }) && take_line(form, schema, layout, record, errors);
+    if F::CAN_SKIP_LINES && is_row && errors.count() > known_errors {
+        errors.offer_to_skip(known_errors, &record.text(b';'));
     }
-    if is_note::<F>(&cells) {
+    is_row
+}
+
+fn take_line<F: Form>(
+    form: &mut F,
+    schema: &Schema,
+    layout: &mut Layout,
+    record: &Record,
+    errors: &mut FileErrors,
+) -> bool {
+    let cells = Cells { layout, record };
+    if is_note::<F>(&cells) || F::is_text(&cells) {
         if (0..layout.headers.len()).all(|at| record.field(at).unwrap_or_default() == layout.headers[at]) {
             return false;
         }
@@ -81,7 +103,7 @@ const COUNTED: [&str; 12] =
     ["grand", "sub", "of", "all", "number", "rows", "lines", "records", "codes", "prefixes", "rates", "destinations"];
 
 /// Whether a line sums up others: `Total,28283,1.2156`.
-fn is_total<F: Form>(cells: &Cells<'_>) -> bool {
+fn is_total(schema: &Schema, cells: &Cells<'_>) -> bool {
     let is_figure = |text: &str| !text.contains(char::is_alphabetic) && !text.starts_with('+');
     let mut texts = cells.record.written().filter(|text| !is_figure(text));
     let Some(label) = texts.next() else { return false };
@@ -90,7 +112,7 @@ fn is_total<F: Form>(cells: &Cells<'_>) -> bool {
             words(label).filter(|word| !COUNTED.contains(&&**word) && word.parse::<u64>().is_err()).peekable();
         rest.peek().is_some() && rest.all(|word| TOTALS.contains(&&*word))
     };
-    let key = F::COLUMNS.iter().position(|column| column.needed).map_or("", |at| cells.text(at));
+    let key = schema.columns.iter().position(|column| column.needed).map_or("", |at| cells.text(at));
     (key.is_empty() || texts.next().is_none()) && is_label()
 }
 

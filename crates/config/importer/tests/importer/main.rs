@@ -3,10 +3,12 @@
 mod documented;
 mod import;
 mod import_profiles;
+mod layouts;
 mod lists;
 mod proposals;
 mod rate_history;
 mod rate_sheets;
+mod table_rows;
 mod workbooks;
 
 use schema::{Document, Error, Scope, Tables};

@@ -41,6 +41,18 @@ words! {
     }
 }
 
+words! {
+    /// How often an account is invoiced.
+    BillingPeriod {
+        /// From Monday to Sunday.
+        Weekly = "weekly",
+        /// From the 1st to the 15th, and from the 16th to the end of the month.
+        TwiceMonthly = "twice_monthly",
+        /// By calendar month.
+        Monthly = "monthly",
+    }
+}
+
 /// A three-letter ISO 4217 currency code.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Currency([u8; 3]);
@@ -151,6 +163,13 @@ table! {
         /// its trunks. Set `"0"` for a prepaid carrier.
         #[serde(default)]
         vendor_credit_limit: Option<Decimal> = AMOUNT.optional().since(10).provider_only(),
+        /// The opening balance as a vendor: negative if you owe it. It is posted once.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        vendor_balance: Option<Decimal> = SIGNED_AMOUNT.optional().since(21).provider_only(),
+        /// The period that is [closed automatically](../billing/invoices.md#close-periods-automatically), with an
+        /// invoice and a vendor statement.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        billing_period: Option<BillingPeriod> = keyword().optional().since(21),
         /// Routing plan for the account's SIP users and for calls forwarded by its DIDs.
         plan: Option<Name> = name_of("plan").optional().provider_only(),
         /// Maximum concurrent calls across all the account's trunks and users, cluster-wide. A call that the account

@@ -27,6 +27,7 @@ const OPTIONS: [(&str, &str); Profile::STORED.len()] = [
     ("ignore_column", "Columns to skip"),
     ("remark", "The meaning of a remark: open, closed or deleted"),
     ("ignore_note", "Skip titles and notes that contain this text, or the sheet of this name"),
+    ("skip_line", "Skip every line that begins with these words, even a rate"),
     ("from_note", "Read the effective date from the title that contains this text"),
     ("increment", "Billing increment for rows without one, such as 60/1"),
     ("prefix_increment", "The same for the rows below a prefix, such as 52=60/60"),
@@ -50,7 +51,10 @@ const OPTIONS: [(&str, &str); Profile::STORED.len()] = [
 
 /// The options are read by the parser of the command line, which also checks them against each other.
 fn options() -> Field<Vec<(String, String)>> {
-    let declare = |(key, meaning)| (STRING.list().named(key, meaning), STRING.optional().named(key, meaning));
+    let declare = |(key, meaning)| {
+        let list = STRING.list().named(key, meaning);
+        (if key == "skip_line" { list.since(21) } else { list }, STRING.optional().named(key, meaning))
+    };
     let declared = OPTIONS.map(|option| (option.0, declare(option)));
     let columns = declared
         .iter()

@@ -76,7 +76,7 @@ table! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         first_day: Option<Wall> = DATE.optional().since(15),
         /// The day of the month on which this seller's invoices for the previous month are
-        /// [issued automatically](../billing/invoices.md#close-each-month-automatically).
+        /// [issued automatically](../billing/invoices.md#close-periods-automatically).
         #[serde(default, skip_serializing_if = "Option::is_none")]
         close_day: Option<u32> = range(1..=28).optional().since(15),
         /// Whether this seller refuses to issue an invoice that lacks a legal detail. Otherwise it warns.

@@ -148,6 +148,8 @@ fn account() -> impl Strategy<Value = Row> {
             daily_spend_limit: None,
             sell_deck: None,
             inbound_deck: None,
+            vendor_balance: prepaid.then(|| rust_decimal::Decimal::new(-35, 1)),
+            billing_period: prepaid.then_some(schema::BillingPeriod::Weekly),
             vendor_credit_limit: prepaid.then(|| rust_decimal::Decimal::new(100, 0)),
             plan,
             channels,

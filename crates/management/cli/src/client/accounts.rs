@@ -30,12 +30,14 @@ pub(crate) enum AccountsCommand {
         most: RowLimit,
     },
     /// Show how an account's balance changed in a period.
-    Statement {
+    Statement(super::statements::StatementArguments),
+    /// Set what a partner owes as a customer against what it is owed as a vendor.
+    Netting(super::statements::AccountPeriod),
+    /// List a vendor's closed periods, newest first.
+    VendorPeriods {
         /// The account.
         #[arg(value_name = "NAME")]
         name: String,
-        /// A month, a day or a range, such as 2026-12 or 2026-12-01..2026-12-15.
-        period: String,
     },
     /// List an account's payments, fees and bundle credits, newest first.
     Entries {
@@ -218,7 +220,9 @@ pub(crate) fn run(client: &Client, what: &AccountsCommand) -> anyhow::Result<Exi
         AccountsCommand::Intervene(action) => super::operations::on_account(client, action),
         AccountsCommand::Pay(pay) => book(client, pay),
         AccountsCommand::Charge(arguments) => super::invoices::charge(client, arguments),
-        AccountsCommand::Statement { name, period } => super::invoices::statement(client, name, period),
+        AccountsCommand::Statement(arguments) => super::statements::statement(client, arguments),
+        AccountsCommand::Netting(arguments) => super::statements::netting(client, arguments),
+        AccountsCommand::VendorPeriods { name } => super::statements::vendor_periods(client, name),
         AccountsCommand::Entries { name, month, after, most } => {
             let mut path = format!("accounts/{}/entries?limit={}", escape(name), most.limit());
             for (key, value) in [("month", month), ("after", after)] {

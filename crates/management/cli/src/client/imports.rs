@@ -1,4 +1,4 @@
-//! `tandem import`: atomic import of rates, DIDs, ported numbers or SIP users, with a progress bar.
+//! `tandem import`: atomic import of rates, numbers, SIP users or rows of a table, with a progress bar.
 
 mod dialogue;
 mod profile;
@@ -61,6 +61,17 @@ pub(crate) enum Import {
         #[command(flatten)]
         file: Source,
     },
+    /// Create or change decks, without their rates.
+    Decks(TableFile),
+    /// Create or change routing plans, without their routes.
+    Plans(TableFile),
+    /// Create or change accounts, or set their opening balances.
+    #[command(alias = "balances")]
+    Accounts(TableFile),
+    /// Create or change trunks.
+    Trunks(TableFile),
+    /// Create or change the routes of plans.
+    Routes(TableFile),
     /// Import DIDs.
     Numbers {
         /// Account for rows without one.
@@ -130,6 +141,31 @@ pub(crate) enum Import {
         #[command(flatten)]
         file: Source,
     },
+}
+
+/// The arguments of an import whose columns are the keys of a table.
+#[derive(Args)]
+#[command(mut_arg("replace", |replace| replace.hide(true)))]
+pub(crate) struct TableFile {
+    /// How to read 03/02/2027.
+    #[arg(long, value_parser = ["day-first", "month-first"], value_name = "ORDER")]
+    dates: Option<String>,
+    /// The decimal sign, if amounts such as 1,250 are ambiguous.
+    #[arg(long, value_parser = ["comma", "point"], value_name = "SIGN")]
+    decimal: Option<String>,
+    /// Exceptions to ownership.
+    #[command(flatten)]
+    ownership: Ownership,
+    /// The file.
+    #[command(flatten)]
+    file: Source,
+}
+
+impl TableFile {
+    fn request(&self, table: &str) -> (String, &Source) {
+        let own = extra_query(&[("dates", self.dates.as_ref()), ("decimal", self.decimal.as_ref())]);
+        (format!("import/{table}?{own}{}", self.ownership.query()), &self.file)
+    }
 }
 
 /// The arguments of an import of rows that belong to accounts.
@@ -206,6 +242,11 @@ pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
             ];
             (format!("import/numbers?{}{}", extra_query(&own), ownership.query()), file)
         }
+        Import::Decks(file) => file.request("decks"),
+        Import::Plans(file) => file.request("plans"),
+        Import::Accounts(file) => file.request("accounts"),
+        Import::Trunks(file) => file.request("trunks"),
+        Import::Routes(file) => file.request("routes"),
         Import::States(arguments) => return super::states::run(arguments),
         Import::Ported { country, file } => {
             (format!("import/ported?{}", extra_query(&[("country", country.as_ref())])), file)
@@ -239,6 +280,7 @@ pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
     if client.json {
         print_line(&serde_json::to_string(&answer)?);
     } else {
+        answer.changes.iter().filter(|_| answer.dry_run).for_each(|line| print_line(line));
         summary_lines(&answer).iter().for_each(|line| print_line(line));
     }
     Ok(ExitCode::SUCCESS)

@@ -136,6 +136,9 @@ pub(crate) struct RerateArguments {
     /// Rate the account's outbound calls by this deck instead of its current one.
     #[arg(long, value_name = "NAME", requires = "account")]
     deck: Option<String>,
+    /// Rate the costs by the vendors' decks, instead of the prices by the customers'.
+    #[arg(long)]
+    vendor: bool,
     /// Post the difference, with this explanation for the customer.
     #[arg(long, value_name = "REASON")]
     post: Option<String>,
@@ -171,7 +174,6 @@ const PRICED_LINES: [Column; 7] = [
     ("PRICE", "unit_price"),
     ("AMOUNT", "amount"),
 ];
-const LINES: [Column; 3] = [("DESCRIPTION", "description"), ("CALLS", "calls"), ("AMOUNT", "amount")];
 const RERATED: [Column; 7] = [
     ("ACCOUNT", "account"),
     ("CALLS", "calls"),
@@ -183,17 +185,6 @@ const RERATED: [Column; 7] = [
 ];
 const DESTINATIONS: [Column; 4] =
     [("DESTINATION", "description"), ("CALLS", "calls"), ("CHARGED", "charged"), ("RERATED", "rerated")];
-const STATEMENT: [(&str, &str); 9] = [
-    ("Opening balance", "opening_balance"),
-    ("Calls", "calls"),
-    ("Fees", "fees"),
-    ("Bundle credits", "bundle_credits"),
-    ("Adjustments", "adjustments"),
-    ("Tax", "tax"),
-    ("Rounding", "rounding"),
-    ("Payments", "payments"),
-    ("Closing balance", "closing_balance"),
-];
 
 /// Lists, issues, shows or corrects invoices.
 ///
@@ -371,9 +362,9 @@ fn close(client: &Client, request: &api::ClosePeriod) -> anyhow::Result<ExitCode
 /// Fails if the node is unreachable or rejects the request.
 pub(crate) fn rerate(
     client: &Client,
-    RerateArguments { period, account, deck, post }: RerateArguments,
+    RerateArguments { period, account, deck, vendor, post }: RerateArguments,
 ) -> anyhow::Result<ExitCode> {
-    let request = api::Rerate { period, account, deck, post: post.is_some(), reason: post.unwrap_or_default() };
+    let request = api::Rerate { period, account, deck, vendor, post: post.is_some(), reason: post.unwrap_or_default() };
     let answer = client.send("POST", "rerate", &serde_json::to_value(&request)?)?;
     let mut accounts = flattened(&answer, "result")?;
     if client.json {
@@ -413,27 +404,6 @@ pub(crate) fn rerate(
         print_line("nothing has changed; to post the difference, add --post REASON");
     }
     Ok(report_failures(&accounts))
-}
-
-/// Shows an account's statement.
-///
-/// # Errors
-/// Fails if the node is unreachable or rejects the request.
-pub(crate) fn statement(client: &Client, name: &str, period: &str) -> anyhow::Result<ExitCode> {
-    let answer = client.get(&format!("accounts/{}/statement?period={}", escape(name), escape(period)))?;
-    if client.json {
-        print_line(&answer.to_string());
-        return Ok(ExitCode::SUCCESS);
-    }
-    let [from, through, zone, currency] = ["from", "through", "timezone", "currency"].map(|key| cell(answer.get(key)));
-    print_line(&format!("{name}, {from} to {through} ({zone}), in {currency}"));
-    let mut lines = STATEMENT.map(|(description, key)| json!({ "description": description, "amount": answer[key] }));
-    lines[1]["calls"] = answer["call_count"].clone();
-    text_table::print(&LINES, &lines, "");
-    if answer["complete"] != true {
-        print_line("the period has not ended, or some of its CDRs are not stored yet or were lost");
-    }
-    Ok(ExitCode::SUCCESS)
 }
 
 /// The rows of `accounts`, each with the fields of its object `inner`.

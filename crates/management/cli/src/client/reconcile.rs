@@ -4,7 +4,7 @@ use super::{Client, ClientArgs, csv_table, query_string, text_table};
 use crate::output::{print_line, remark};
 use anyhow::Context as _;
 use clap::{ArgGroup, Args};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -13,7 +13,7 @@ const SHOWN: usize = 20;
 
 /// `tandem reconcile`
 #[derive(Args)]
-#[command(group = ArgGroup::new("partner").required(true).args(["payer", "vendor", "carrier"]))]
+#[command(group = ArgGroup::new("partner").required(true).args(["payer", "vendor", "carrier", "simulate"]))]
 pub(crate) struct Arguments {
     /// The partner's CDRs: a CSV file or workbook, optionally compressed.
     #[arg(value_name = "FILE")]
@@ -27,6 +27,12 @@ pub(crate) struct Arguments {
     /// The file is from the carrier behind this trunk.
     #[arg(long, value_name = "TRUNK")]
     carrier: Option<String>,
+    /// The file is from the switch that Tandem replaces: route and price its calls with these tables.
+    #[arg(long, conflicts_with = "since")]
+    simulate: bool,
+    /// With `--simulate`: use the rates that apply now, instead of those of each call's time.
+    #[arg(long, conflicts_with_all = ["payer", "vendor", "carrier"])]
+    current_rates: bool,
     /// The start of the billing period, such as 2026-01. By default the file's first call.
     #[arg(long, value_name = "TIME", requires = "until")]
     since: Option<String>,
@@ -96,6 +102,9 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     let file = std::fs::File::open(&arguments.file).with_context(|| format!("cannot read {name}"))?;
     anyhow::ensure!(!arguments.file.is_dir(), "{name} is a directory; name one file");
     let answer = client.upload(&path(arguments, &name), "text/csv", file)?;
+    if arguments.simulate {
+        return print_simulation(client, arguments.csv, serde_json::from_value(answer)?);
+    }
     let list = |name: &str| answer[name].as_array().map_or(&[][..], Vec::as_slice);
     let (findings, differences) = (list("findings"), list("differences"));
     let count = findings.iter().filter_map(|finding| finding["calls"].as_u64()).sum::<u64>();
@@ -141,7 +150,13 @@ fn path(arguments: &Arguments, file: &str) -> String {
     let columns = arguments.column.iter().map(|value| ("column", Some(value.as_str())));
     let ignored = arguments.ignore_column.iter().map(|value| ("ignore_column", Some(value.as_str())));
     let single = single.into_iter().map(|(name, value)| (name, value.as_deref()));
-    format!("reconcile?{}", query_string(single.chain(columns).chain(ignored).chain([("file", Some(file))])))
+    let resource = match arguments {
+        Arguments { simulate: true, current_rates, csv, .. } => {
+            format!("reconcile/simulate?current_rates={current_rates}&differences={csv}&")
+        }
+        _ => "reconcile?".to_owned(),
+    };
+    format!("{resource}{}", query_string(single.chain(columns).chain(ignored).chain([("file", Some(file))])))
 }
 
 fn summary(answer: &Value) -> [String; 5] {
@@ -154,4 +169,46 @@ fn summary(answer: &Value) -> [String; 5] {
         format!("matched     {} calls, with rounding differences of {}", field("matched"), amount("rounding")),
         format!("in dispute  {}", amount("disputed")),
     ]
+}
+
+const SIMULATED: [text_table::Column; 8] = [
+    ("FINDING", "finding"),
+    ("LIKELY CAUSE", "cause"),
+    ("DECK OR PLAN", "table"),
+    ("PARTY", "parties"),
+    ("PREFIX", "prefixes"),
+    ("CALLS", "calls"),
+    ("THEIRS - OURS", "difference"),
+    ("LINE", "line"),
+];
+
+const SIMULATED_CSV: [&str; 8] =
+    ["line", "finding", "cause", "party", "called", "seconds", "their_amount", "our_amount"];
+
+fn print_simulation(client: &Client, is_csv: bool, check: api::MigrationCheck) -> anyhow::Result<ExitCode> {
+    let some = |first: &[String], count: usize| match first {
+        [first, ..] if count > 2 => format!("{first} and {} more", count - 1),
+        all => all.join(", "),
+    };
+    let row = |finding: &api::MigrationFinding| {
+        let mut row = json!(finding);
+        row["parties"] = some(&finding.parties, finding.party_count).into();
+        row["prefixes"] = some(&finding.prefixes, finding.prefix_count).into();
+        row["difference"] = finding.difference.as_ref().map(|amount| format!("{amount} {}", finding.currency)).into();
+        row
+    };
+    let verdict = format!("{} of {} calls match", check.matched, check.calls);
+    if client.json {
+        print_line(&serde_json::to_string(&check)?);
+    } else if is_csv {
+        let listed = check.differences.len();
+        csv_table::print(&SIMULATED_CSV, &Vec::from_iter(check.differences.into_iter().map(|it| json!(it))))?;
+        check.notes.iter().for_each(|note| remark(note));
+        remark(&format!("{verdict}; {listed} differences are listed"));
+    } else {
+        check.notes.iter().for_each(|note| print_line(note));
+        text_table::print(&SIMULATED, &Vec::from_iter(check.findings.iter().map(row)), "no differences");
+        print_line(&verdict);
+    }
+    Ok(if check.matched == check.calls { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

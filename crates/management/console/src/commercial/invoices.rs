@@ -93,6 +93,34 @@ pub(crate) async fn statement(cx: &Cx, account: &str) -> Markup {
     ui::card("Statement", body)
 }
 
+/// The cards with a vendor's statement of the chosen month and its netting; nothing for other accounts.
+pub(crate) async fn vendor_statement(cx: &Cx, account: &str) -> Markup {
+    let (books, months) = (invoicing(cx), months(cx, 0));
+    if !books.is_vendor(account) {
+        return html! {};
+    }
+    let month = cx.value("month").or(months.first().map(|(month, _)| &**month)).unwrap_or_default();
+    let netting = match books.netting(account, month).await {
+        Ok(netting) => netting,
+        Err(problem) => return ui::problem(&problem),
+    };
+    let cells = |label: &str, amount: &str| {
+        html! { th scope="row" { (label) } td.num { (amount::markup(amount, &netting.vendor.currency)) } }
+    };
+    let table = html! {
+        table.sheet {
+            tbody {
+                tr { (cells("Partner owed at the start", &netting.opening)) }
+                tr { (cells("Sales", &netting.sales)) }
+                tr { (cells("Purchases", &netting.purchases)) }
+                tr { (cells("Payments", &netting.payments)) }
+                tr.total { (cells("Partner owes (negative if you do)", &netting.closing)) }
+            }
+        }
+    };
+    html! { (ui::card("Vendor statement", statement_table(&netting.vendor))) (ui::card("Netting", table)) }
+}
+
 fn statement_table(statement: &invoicing::Statement) -> Markup {
     let calls = format!("Calls ({})", ui::count(statement.call_count));
     let changes = [

@@ -1,4 +1,5 @@
-//! The Raft leader's duty of closing each month for the sellers that have a `close_day`.
+//! The Raft leader's duty of closing periods: each account's `billing_period`, or else the month if its seller has a
+//! `close_day`.
 //!
 //! It stores nothing: closing twice issues one invoice, so a new leader starts over.
 
@@ -11,7 +12,7 @@ use invoicing::Period;
 use ledger::credit::{Calendar, Day};
 use primitives::clock::Wall;
 use raft_store::Handle;
-use schema::{Account, Name, Tables};
+use schema::{Account, BillingPeriod, Name, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -30,15 +31,15 @@ const AUTHOR: &str = "scheduler";
 /// What this leader has done.
 #[derive(Default)]
 struct Progress {
-    /// The month that each account was last closed for.
+    /// The period that each account was last closed for.
     closed: BTreeMap<String, Period>,
     /// When each account failed, and at which revision.
     failed: BTreeMap<String, (Instant, u64)>,
-    /// The last month that was closed with a pass over all CDRs.
+    /// The last period that was closed with a pass over all CDRs.
     surveyed: Option<Period>,
 }
 
-/// Closes months while this node leads, until it stops.
+/// Closes periods while this node leads, until it stops.
 pub(crate) async fn run(tables: &Handle, control: &dyn ControlPlane, clock: &Clock) {
     let mut progress = Progress::default();
     loop {
@@ -65,8 +66,18 @@ fn due_months(tables: &Tables, now: Wall) -> BTreeMap<Name, Period> {
 }
 
 fn due_month(today: Day, close_day: u32) -> Option<Period> {
-    let previous = Period::month_of(Day(today.month().start.0 - 1));
+    let previous = Period::before(BillingPeriod::Monthly, today);
     (today.0.abs_diff(previous.last.0) >= close_day).then_some(previous)
+}
+
+/// The latest period of an account that is to be closed. `account` is `None` if it is deleted.
+fn due_period(account: Option<&Account>, months: &BTreeMap<Name, Period>, now: Wall) -> Option<Period> {
+    if let Some(Account { billing_period: Some(cycle), timezone, .. }) = account {
+        return Some(Period::before(*cycle, Calendar::of(timezone.as_deref()).day(now)));
+    }
+    // An account without a seller takes part too, so that its charges are reported.
+    let seller = account.and_then(|it| it.invoice.as_ref()?.seller.as_ref());
+    seller.map_or_else(|| months.values().max(), |seller| months.get(seller)).copied()
 }
 
 impl Progress {
@@ -74,15 +85,15 @@ impl Progress {
     async fn close_due(&mut self, invoicing: &Invoicing, now: Wall) -> usize {
         let view = invoicing.tables.view();
         let months = due_months(view.tables(), now);
-        let Some(&latest) = months.values().max() else { return 0 };
+        if months.is_empty() && view.tables().accounts().values().all(|it| it.billing_period.is_none()) {
+            return 0;
+        }
         let due = invoicing.payers().into_iter().filter_map(|name| {
             let account = view.account(&name);
-            // An account without a seller takes part too, so that its charges are reported.
-            let seller = account.and_then(|it| it.invoice.as_ref()?.seller.as_ref());
-            let month = seller.map_or(Some(latest), |seller| months.get(seller).copied());
-            let month = month.filter(|month| self.closed.get(&name) != Some(month))?;
-            let end = Calendar::of(account.and_then(|it| it.timezone.as_deref())).start(Day(month.last.0 + 1));
-            (end <= now).then_some((name, month, end))
+            let period = due_period(account.map(|it| &**it), &months, now);
+            let period = period.filter(|period| self.closed.get(&name) != Some(period))?;
+            let end = Calendar::of(account.and_then(|it| it.timezone.as_deref())).start(Day(period.last.0 + 1));
+            (end <= now).then_some((name, period, end))
         });
         let due: Vec<(String, Period, Wall)> = due.collect();
         let may_issue = !invoicing.tables.ledger().holds_invoices();
@@ -92,18 +103,18 @@ impl Progress {
             at.elapsed() < if *revision == view.revision { AGAIN } else { AGAIN_IF_CHANGED }
         });
         let mut ready = BTreeMap::<Period, BTreeSet<String>>::new();
-        for (name, month, _) in
+        for (name, period, _) in
             due.iter().filter(|(name, _, end)| *end <= complete_until && !self.failed.contains_key(name))
         {
-            ready.entry(*month).or_default().insert(name.clone());
+            ready.entry(*period).or_default().insert(name.clone());
         }
-        for (month, names) in ready {
-            self.close(invoicing, month, names, view.revision).await;
+        for (period, names) in ready {
+            self.close(invoicing, period, names, view.revision).await;
         }
-        due.iter().filter(|(name, month, _)| self.closed.get(name) != Some(month)).count()
+        due.iter().filter(|(name, period, _)| self.closed.get(name) != Some(period)).count()
     }
 
-    async fn close(&mut self, invoicing: &Invoicing, month: Period, names: BTreeSet<String>, revision: u64) {
+    async fn close(&mut self, invoicing: &Invoicing, period: Period, names: BTreeSet<String>, revision: u64) {
         let (mut open, mut has_customers) = (BTreeSet::new(), false);
         for name in names {
             let job = |billing: &invoicing::Billing<'_>| {
@@ -113,38 +124,65 @@ impl Progress {
                 ))
             };
             let (through, has_seller) = invoicing.compute(&name, job).await.unwrap_or_default();
-            // This spares a new leader from reading the CDRs of a month that is done.
-            if through < Some(month.last) {
+            // This spares a new leader from reading the CDRs of a period that is done.
+            if through < Some(period.last) {
                 has_customers |= has_seller;
                 open.insert(name.clone());
             }
-            self.closed.insert(name, month);
+            let has_periods = invoicing.tables.view().account(&name).is_some_and(|it| it.billing_period.is_some());
+            self.closed.insert(name.clone(), period);
+            if has_periods
+                && invoicing.is_vendor(&name)
+                && let Err(problem) = invoicing.close_vendor_period(&name, period).await
+            {
+                self.retry_later(name, period, &problem.error, revision);
+            }
         }
         // Only the full pass finds the calls without an account.
-        let result = if open.len() > FEW || (has_customers && self.surveyed != Some(month)) {
-            self.surveyed = Some(month);
-            invoicing.close_many(&open, month, Mode::Unattended).await
+        let result = if open.len() > FEW || (has_customers && self.surveyed != Some(period)) {
+            self.surveyed = Some(period);
+            invoicing.close_many(&open, period, Mode::Unattended).await
         } else {
-            invoicing.close_each(&open, month, BTreeMap::new(), Mode::Unattended).await
+            invoicing.close_each(&open, period, BTreeMap::new(), Mode::Unattended).await
         };
         for finding in result.uninvoiced.iter().map(|it| &it.message).chain(&result.warnings) {
-            tracing::warn!(%month, %finding, "invoices: closing the month found something to check");
+            tracing::warn!(%period, %finding, "invoices: closing the period found something to check");
         }
         for api::ClosedAccount { account, result, error, .. } in result.accounts {
             let Some(error) = error else {
-                tracing::info!(%account, %month, %result, "invoices: closed the month");
+                tracing::info!(%account, %period, %result, "invoices: closed the period");
                 continue;
             };
-            tracing::warn!(%account, %month, %error, "invoices: failed to close the month; retrying");
-            self.closed.remove(&account);
-            self.failed.insert(account, (Instant::now(), revision));
+            self.retry_later(account, period, &error, revision);
         }
+    }
+
+    fn retry_later(&mut self, account: String, period: Period, error: &str, revision: u64) {
+        tracing::warn!(%account, %period, %error, "invoices: failed to close the period; retrying");
+        self.closed.remove(&account);
+        self.failed.insert(account, (Instant::now(), revision));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_billing_period_ends_at_midnight_in_the_partners_time_zone() {
+        for (cycle, zone, now, period) in [
+            (BillingPeriod::Weekly, "UTC", "2027-01-03T23:59:59Z", "2026-12-21..2026-12-27"),
+            (BillingPeriod::Weekly, "Asia/Tokyo", "2027-01-03T15:00:00Z", "2026-12-28..2027-01-03"),
+            (BillingPeriod::TwiceMonthly, "America/New_York", "2027-03-16T03:59:59Z", "2027-02-16..2027-02-28"),
+            (BillingPeriod::TwiceMonthly, "America/New_York", "2027-03-16T04:00:00Z", "2027-03-01..2027-03-15"),
+            (BillingPeriod::Monthly, "Asia/Tokyo", "2026-12-31T15:00:00Z", "2026-12"),
+        ] {
+            let row = serde_json::json!({ "name": "a", "currency": "USD", "billing": schema::Billing::Postpaid, "timezone": zone });
+            let account = Account { billing_period: Some(cycle), ..serde_json::from_value(row).expect("an account") };
+            let now = api::parse_time(now).expect("a time");
+            assert_eq!(due_period(Some(&account), &BTreeMap::new(), now), period.parse().ok());
+        }
+    }
 
     #[test]
     fn previous_month_is_due_from_the_close_day_to_the_end_of_the_month() {

@@ -189,7 +189,7 @@ impl Invoicing {
             }
             sums => billing.uninvoiced(period, &sums?, &Closing::Empty),
         };
-        self.compute_for(account, job).await
+        self.compute_for(invoicing::Side::Customer, account, job).await
     }
 
     /// A row for a deleted account, with the currency and time zone of its last invoice, or else of its calls and UTC.

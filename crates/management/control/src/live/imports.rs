@@ -7,8 +7,8 @@ use crate::forecast::{Forecast, LOOKUPS};
 use crate::{Import, ImportOf, Past, Progress, Upload};
 use api::Problem;
 use importer::{
-    Dno, DnoList, List, NumberList, Numbers, Ported, PortedList, RateList, Reading, Report, Sample, Summary, UserList,
-    Users, ZoneList, Zones,
+    Dno, DnoList, List, NumberList, Numbers, Ported, PortedList, RateList, Reading, Report, Sample, Summary, TableRows,
+    UserList, Users, ZoneList, Zones,
 };
 use primitives::clock::Wall;
 use raft_store::{Handle, Proposal, Rebase};
@@ -19,6 +19,8 @@ use std::sync::Arc;
 
 /// Rows per batch taken from a list.
 const BATCH: usize = 1_000;
+/// The most lines of a change that are shown, and their most bytes.
+const MAX_CHANGE_LINES: (usize, usize) = (1_000, 1 << 20);
 
 /// The parsed file.
 enum Rows {
@@ -166,6 +168,22 @@ fn read(
                 reader.has_failed()
             })?;
             weigher.weigh(reader.finish(), Rows::Users, false)
+        }
+        ImportOf::Table(kind, permits) => {
+            let reader = TableRows::new(file, *kind)
+                .ok_or_else(|| Problem::new(404, format!("{} have no import", kind.plural())))?;
+            let (mut reader, tables) = (reader.with(how), weigher.view.tables());
+            feed(upload, |bytes| {
+                reader.feed(bytes);
+                reader.has_failed()
+            })?;
+            let list = reader.finish().and_then(|rows| rows.resolve(tables, *permits));
+            let changes = list
+                .iter()
+                .flat_map(|list| list.as_change().first_lines(tables, MAX_CHANGE_LINES.0, MAX_CHANGE_LINES.1))
+                .collect();
+            let (rows, answer) = weigher.weigh(list, |list| Rows::Change(list.as_change().clone()), false)?;
+            Ok((rows, api::Imported { changes, ..answer }))
         }
         ImportOf::Backup => {
             Err(Problem::new(500, "internal error: a backup was passed to the importer for CSV files and workbooks"))

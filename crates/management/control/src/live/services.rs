@@ -89,7 +89,7 @@ impl Services {
                 balances::warn(&control.parts.tables, &control).await;
             }),
             Service::new("monthly_close", Arc::clone(control), |control| async move {
-                invoices::monthly::run(&control.parts.tables, &**control, &control.local.policy.clock).await;
+                invoices::automatic::run(&control.parts.tables, &**control, &control.local.policy.clock).await;
             }),
             Service::new("tax_reserves", Arc::clone(control), |control| async move {
                 invoices::tax_reserves::run(&control.parts.tables, &**control).await;

@@ -17,8 +17,11 @@ use axum::http::{HeaderMap, Method};
 use axum::response::IntoResponse;
 use control::Past;
 use control::{Import, ImportOf};
+use importer::TableRows;
 use importer::{NumberOptions, Profile, UserOptions};
-use parameters::{Columns, OfBackup, OfNumbers, OfPhoneNumbers, OfRates, OfUsers, OfZones, RateProfile};
+use parameters::{
+    Columns, Notation, OfBackup, OfNumbers, OfPhoneNumbers, OfRates, OfTable, OfUsers, OfZones, RateProfile,
+};
 use schema::resource::Permits;
 use serde::de::DeserializeOwned;
 use std::convert::Infallible;
@@ -39,7 +42,17 @@ pub(super) fn routes() -> Vec<Route> {
         route.body_as(Content::binary(FILE)).response::<Imported>()
     };
     let sheet = |route: Route| import(route).query::<Columns>();
-    vec![
+    let of_table = |kind: schema::Kind| {
+        let (name, handler) = (kind.plural(), move |state, request| table(state, kind, request));
+        let route = Route::new(
+            Method::POST,
+            format!("/api/v1/import/{name}"),
+            format!("Imports {name} as one revision"),
+            handler,
+        );
+        sheet(route).query::<Notation>().query::<OfTable>()
+    };
+    let mut routes = vec![
         sheet(Route::new(Method::POST, "/api/v1/import/rates", "Imports rates of a deck as one revision", rates))
             .query::<RateProfile>()
             .query::<OfRates>(),
@@ -67,7 +80,9 @@ pub(super) fn routes() -> Vec<Route> {
         .response_as(Content::binary(FILE)),
         Route::new(Method::GET, "/api/v1/imports", "Running and recent imports on this node", list)
             .response::<Imports>(),
-    ]
+    ];
+    routes.extend(TableRows::KINDS.map(of_table));
+    routes
 }
 
 /// The parameters common to all imports.
@@ -148,6 +163,17 @@ async fn users(state: State<AppState>, request: Request) -> Answered {
     let options = UserOptions { replace: how.replace, account: asked.account.map(Into::into), country };
     let permits = Permits { moves: asked.moves, foreign: asked.allow_foreign, ..Permits::default() };
     import(state, ImportOf::Users(options, permits), how, request).await
+}
+
+async fn table(state: State<AppState>, kind: schema::Kind, request: Request) -> Answered {
+    let (profile, mut asked): (_, OfTable) = with_profile(&request, TableRows::OPTIONS)?;
+    let how = asked.how(profile);
+    if how.replace {
+        let problem = Problem::parameter("replace", format!("an import does not delete {}", kind.plural()));
+        return Err(problem.hint("remove it; `tandem rollback` takes an import back"));
+    }
+    let permits = Permits { moves: asked.moves, foreign: asked.allow_foreign, ..Permits::default() };
+    import(state, ImportOf::Table(kind, permits), how, request).await
 }
 
 /// Parses a parameter with `FromStr`, using the type's error message as the hint.

@@ -84,7 +84,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// The billing operations, limited to what the request's principal may see.
-struct Billing(Invoicing);
+pub(super) struct Billing(pub(super) Invoicing);
 
 impl FromRequestParts<AppState> for Billing {
     type Rejection = Problem;
@@ -96,9 +96,9 @@ impl FromRequestParts<AppState> for Billing {
 }
 
 #[derive(Deserialize, JsonSchema)]
-struct StatementQuery {
+pub(super) struct StatementQuery {
     /// A month, a day or a range in the account's time zone, such as `2026-12` or `2026-12-01..2026-12-15`.
-    period: String,
+    pub(super) period: String,
 }
 
 async fn statement(

@@ -5,7 +5,9 @@ use super::{AppState, Route, TIMEOUT_IMPORT, TIMEOUT_TABLES};
 use crate::request::Parameters;
 use crate::route::{Content, FILE};
 use crate::upload::upload;
-use api::{Principal, Problem, ReconcileQuery, Reconciliation, Report, ReportQuery, Scope};
+use api::{
+    MigrationCheck, MigrationQuery, Principal, Problem, ReconcileQuery, Reconciliation, Report, ReportQuery, Scope,
+};
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::Method;
@@ -45,6 +47,10 @@ pub(super) fn routes() -> Vec<Route> {
         let route = Route::new(Method::GET, format!("/api/v1/reports/{name}"), summary, handler);
         route.scope(Scope::Records).timeout(TIMEOUT_TABLES).query::<ReportQuery>().response::<Report>()
     };
+    let of_file = |route: Route| {
+        let route = route.without_effect().scope(Scope::Accounts).timeout(TIMEOUT_IMPORT);
+        route.body_max(FILE_MAX).body_as(Content::binary(FILE))
+    };
     vec![
         route(Kind::Traffic, "traffic", "Attempts, ASR, NER, ACD, PDD, MOS and minutes").for_accounts(),
         route(Kind::Spend, "spend", "What customers pay for calls").for_accounts(),
@@ -53,15 +59,24 @@ pub(super) fn routes() -> Vec<Route> {
         route(Kind::Outages, "outages", "The outages of trunks, customers and the cluster").for_accounts(),
         route(Kind::Incoming, "incoming", "An account's incoming and missed calls").for_accounts(),
         route(Kind::Channels, "channels", "The channels that an account uses and needs").for_accounts(),
-        Route::new(Method::POST, "/api/v1/reconcile", "Compares a partner's CDR file with our CDRs", reconcile)
-            .without_effect()
-            .scope(Scope::Accounts)
-            .timeout(TIMEOUT_IMPORT)
-            .body_max(FILE_MAX)
-            .body_as(Content::binary(FILE))
-            .query::<ReconcileQuery>()
-            .query::<FileProfile>()
-            .response::<Reconciliation>(),
+        of_file(Route::new(
+            Method::POST,
+            "/api/v1/reconcile",
+            "Compares a partner's CDR file with our CDRs",
+            reconcile,
+        ))
+        .query::<ReconcileQuery>()
+        .query::<FileProfile>()
+        .response::<Reconciliation>(),
+        of_file(Route::new(
+            Method::POST,
+            "/api/v1/reconcile/simulate",
+            "Compares the CDRs of another switch with our routes and prices",
+            simulate,
+        ))
+        .query::<MigrationQuery>()
+        .query::<FileProfile>()
+        .response::<MigrationCheck>(),
     ]
 }
 
@@ -75,5 +90,18 @@ async fn reconcile(
     let (upload, pump) = upload(sent_as(request, "text/csv")?, FILE_MAX, Arc::default());
     let compare = control::reconciliation::reconcile(&*state.control, &state.tables, query, profile, upload);
     let (received, compared) = tokio::join!(pump.run(), compare);
+    received.and(compared).map(Json)
+}
+
+async fn simulate(
+    State(state): State<AppState>,
+    principal: Principal,
+    request: Request,
+) -> Result<Json<MigrationCheck>, Problem> {
+    principal.require(Scope::Records)?;
+    let (profile, query) = with_profile(&request, Calls::OPTIONS)?;
+    let (upload, pump) = upload(sent_as(request, "text/csv")?, FILE_MAX, Arc::default());
+    let (received, compared) =
+        tokio::join!(pump.run(), control::reconciliation::simulate(&state.tables, query, profile, upload));
     received.and(compared).map(Json)
 }

@@ -34,7 +34,7 @@ fn every_route_with_an_effect_consults_the_receipts() {
         }
     }
     assert!(checked > 100, "only {checked} routes");
-    assert_eq!(exempt, ["/api/v1/cluster/enrol", "/api/v1/reconcile"]);
+    assert_eq!(exempt, ["/api/v1/cluster/enrol", "/api/v1/reconcile", "/api/v1/reconcile/simulate"]);
 }
 
 #[test]

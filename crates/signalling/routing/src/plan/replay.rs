@@ -1,6 +1,6 @@
 //! Simulates a configuration change on past calls by routing each with both the current and the proposed tables.
 
-use super::{Origin, Query, Refusal};
+use super::{Attempt, Origin, Query, Refusal};
 use crate::quality::Quality;
 use crate::view::View;
 use primitives::clock::Wall;
@@ -78,11 +78,8 @@ pub fn replay(tables: [Tried<'_>; 2], calls: impl IntoIterator<Item = Made>) -> 
 }
 
 fn way(Tried { view, at, quality }: Tried<'_>, call: &Made, seed: u64) -> Result<RatedTarget, Refusal> {
-    let origin = Origin::Trunk(view.trunk(&call.trunk).ok_or(Refusal::NoPlan)?);
-    let query =
-        Query { origin, called: &call.called, caller: &call.caller, at, seed, explain: false, quality: Some(quality) };
-    let plan = view.plan(&query)?;
-    let first = plan.attempts.first().ok_or(Refusal::NoRoute)?;
+    let (origin, attempts) = route(view, call, (at, seed), Some(quality))?;
+    let first = attempts.first().ok_or(Refusal::NoRoute)?;
     let sale = first.sale(origin.account().map_or("", |account| account), at);
     let deal = view.deal(&sale);
     let bill = Bill::of(deal.as_ref(), call.talked_ms);
@@ -100,6 +97,44 @@ fn add(sums: &mut BTreeMap<Currency, Both>, side: usize, currency: Option<Curren
     if let Some((currency, amount)) = currency.zip(amount) {
         let sum = &mut sums.entry(currency).or_default()[side];
         *sum = sum.saturating_add(amount);
+    }
+}
+
+fn route<'v>(
+    view: &'v View,
+    call: &Made,
+    (at, seed): (Wall, u64),
+    quality: Option<&Quality>,
+) -> Result<(Origin<'v>, Vec<Attempt>), Refusal> {
+    let origin = Origin::Trunk(view.trunk(&call.trunk).ok_or(Refusal::NoPlan)?);
+    let query = Query { origin, called: &call.called, caller: &call.caller, at, seed, explain: false, quality };
+    Ok((origin, view.plan(&query)?.attempts.into_iter().collect()))
+}
+
+/// Routes and prices past calls one by one, each at its own time of day and with all vendors healthy.
+#[derive(Debug)]
+pub struct Replayer(View);
+
+impl Replayer {
+    /// Replays calls with these tables.
+    #[must_use]
+    pub fn new(view: &View) -> Self {
+        Self(view.clone())
+    }
+
+    /// The attempts for a call by the rates of `at`, in order.
+    ///
+    /// # Errors
+    /// The call would be refused.
+    pub fn attempts(&mut self, call: &Made, at: Wall, seed: u64) -> Result<Vec<Attempt>, Refusal> {
+        self.0.replayed_at = Some(call.started);
+        Some(route(&self.0, call, (at, seed), None)?.1).filter(|attempts| !attempts.is_empty()).ok_or(Refusal::NoRoute)
+    }
+
+    /// The tariffs of an attempt of the last call.
+    #[must_use]
+    pub fn deal(&self, sale: &crate::view::Sale<'_>) -> Option<rating::Deal> {
+        self.0.deal(sale)
     }
 }
 

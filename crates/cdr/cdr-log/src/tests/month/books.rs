@@ -1,13 +1,17 @@
 //! Ledger, invoices, statements, reports and re-rating agree, whatever changes in the tables between a call, its posting
 //! and the end of its month. `BOOKS_SEEDS` sets the number of generated quarters.
 
+mod vendors;
+
 use super::changing::{CUSTOMERS, Provider, place};
 use super::*;
 use cdr::{Amount, Cdr, Dimension, MemoryStore, Sink as _};
 use cdr_reports::{BundleCredit, Kind, Request, Times};
+use invoicing::Side;
 use invoicing::{Amendment, Billing, Closing, History, OneOffCharge, RerateOptions, invoice_of};
 use ledger::credit::{Calendar, Day};
 use ledger::{BillingRecord, LedgerEntry};
+use schema::BillingPeriod;
 
 const CALLS: u64 = 180;
 /// Each month, and the day after its end in every time zone, counted from 1 March. June has only late charges.
@@ -43,14 +47,18 @@ impl Quarter {
         self.issued.iter().map(|it| it.record.clone()).filter(|record| *record.account == *account).collect()
     }
 
+    /// The snapshot of a balance, by its name in the ledger.
     fn billing(&self, account: &str) -> Billing<'_> {
+        let (side, owner) =
+            ledger::vendor::account_of(account).map_or((Side::Customer, account), |it| (Side::Vendor, it));
         let (node, view) = (&self.switch.sites[0].node, &self.switch.view);
         let written = node.entries.lock().clone().into_iter().filter(|entry| *entry.account == *account);
         let latest: BTreeMap<_, _> = written.map(|entry| (entry.position(), entry)).collect();
         Billing {
             view,
-            account: view.account(account).unwrap(),
-            book: node.books.lock().books().book(account).cloned().unwrap(),
+            side,
+            account: view.account(owner).unwrap(),
+            book: node.books.lock().books().book(account).cloned().unwrap_or_default(),
             entries: latest.into_values().collect(),
             history: History::parse(&self.records(account)).unwrap(),
             store: &self.store,
@@ -68,9 +76,20 @@ impl Quarter {
         calls
     }
 
-    fn close(&mut self, month: &str) {
-        for (account, ..) in CUSTOMERS {
-            let (billing, period) = (self.billing(account), month.parse().unwrap());
+    /// The last period of a cycle that has ended in an account's time zone.
+    fn last_period(&self, book: &str, cycle: BillingPeriod) -> invoicing::Period {
+        let today = Calendar::of(self.billing(book).account.timezone.as_deref()).day(Wall(self.now));
+        invoicing::Period::before(cycle, today)
+    }
+
+    /// Closes the periods that have ended. The first customer is invoiced monthly, and all others by `cycle`.
+    fn close(&mut self, cycle: BillingPeriod) {
+        self.close_vendors(cycle);
+        for ((account, ..), cycle) in CUSTOMERS.into_iter().zip([BillingPeriod::Monthly, cycle]) {
+            let (billing, period) = (self.billing(account), self.last_period(account, cycle));
+            if billing.history.closed_through() >= Some(period.last) {
+                continue;
+            }
             let sums = billing.read_calls(period, None).unwrap();
             let closing = billing.close_with(period, &sums, "").unwrap();
             let left = billing.uninvoiced(period, &sums, &closing).unwrap();
@@ -148,7 +167,7 @@ impl Quarter {
         assert!(error <= 5_000 * invoiced.len() as u64, "more than the rounding of the lines: {reserve:?}, {calls}");
     }
 
-    /// Re-rating by another deck corrects no month whose invoice is cancelled, and by the same decks none at all.
+    /// Re-rating by another deck corrects no day whose invoice is cancelled, and by the same decks none at all.
     fn check_rerating(&self, account: &str) {
         let billing = self.billing(account);
         let settlements = billing.history.settlements(&billing.entries, Day(0)).unwrap();
@@ -161,11 +180,20 @@ impl Quarter {
             };
             let (result, change) = billing.rerate(&options).unwrap();
             assert_eq!((result.changed, change), (0, None), "{result:?}");
-            let invoice = billing.history.documents().rfind(|it| !it.is_credit_note() && it.through.starts_with(month));
-            let is_cancelled =
-                invoice.is_some_and(|it| settlements[&it.number].status == invoicing::InvoiceStatus::Cancelled);
+            let is_cancelled = |day: &String| {
+                let invoice = billing
+                    .history
+                    .documents()
+                    .rfind(|it| !it.is_credit_note() && it.from <= *day && *day <= it.through);
+                invoice.is_some_and(|it| settlements[&it.number].status == invoicing::InvoiceStatus::Cancelled)
+            };
+            let is_all_cancelled =
+                (options.period.first.0..=options.period.last.0).all(|day| is_cancelled(&Day(day).to_string()));
             let (result, change) = billing.rerate(&RerateOptions { deck: Some("cost".into()), ..options }).unwrap();
-            assert!(if is_cancelled { change.is_none() } else { result.skipped_days.is_empty() }, "{result:?}");
+            assert!(
+                result.skipped_days.iter().all(is_cancelled) && !(is_all_cancelled && change.is_some()),
+                "{result:?}"
+            );
         }
     }
 
@@ -239,7 +267,9 @@ async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
     let switch = Switch::start(&provider.toml()).await;
     let mut quarter =
         Quarter { switch, store: MemoryStore::default(), pending: Default::default(), issued: Vec::new(), now: start };
-    let (mut months, origin) = (MONTHS.into_iter().peekable(), Origin { node: "n".into(), site: "s".into() });
+    let origin = Origin { node: "n".into(), site: "s".into() };
+    let cycle = [BillingPeriod::Weekly, BillingPeriod::TwiceMonthly, BillingPeriod::Monthly][seed as usize % 3];
+    quarter.open_books();
     for id in 0..CALLS {
         quarter.now = start + id * DAY / 2 + random.below(DAY / 3);
         if random.below(3) == 0 {
@@ -247,9 +277,7 @@ async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
             quarter.switch.configure(&provider.toml());
         }
         quarter.switch.post_fees(quarter.now);
-        if let Some((month, _)) = months.next_if(|(_, day)| (MARCH + day) * DAY <= quarter.now) {
-            quarter.close(month);
-        }
+        quarter.close(cycle);
         if random.below(8) == 0 {
             seen.insert(quarter.correct(&mut random));
             CUSTOMERS.iter().for_each(|(account, ..)| quarter.check_tax_reserve(account));
@@ -268,11 +296,12 @@ async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
             quarter.pending[site].push(row);
         }
     }
-    for (site, (month, day)) in months.enumerate() {
+    for (site, (_, day)) in MONTHS.into_iter().skip(2).enumerate() {
         quarter.now = (MARCH + day) * DAY;
         quarter.post(site).await;
-        quarter.close(month);
+        quarter.close(cycle);
     }
+    seen.extend(quarter.check_vendors(cycle));
     CUSTOMERS.iter().for_each(|(account, ..)| quarter.check(account));
     for Issued { record, calls, late } in &quarter.issued {
         assert_eq!(quarter.itemised(record, late), *calls, "{:?}", record.number());
@@ -288,7 +317,7 @@ async fn books_agree_while_rates_taxes_bundles_and_exchange_rates_change() {
         println!("seed {seed}");
         run(seed, &mut seen).await;
     }
-    let all = "bundle called caller cancel continued converted credit forwarder ingress_vendor jurisdiction menu \
-               one_off reissue trunk_deck vendor";
+    let all = "bundle called caller cancel continued converted credit forwarder ingress_vendor jurisdiction late_cost menu \
+               offset one_off reissue trunk_deck vendor";
     assert_eq!(Vec::from_iter(seen).join(" "), all);
 }

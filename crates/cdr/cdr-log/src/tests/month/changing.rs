@@ -40,13 +40,15 @@ invoice = { name = 'Seller', address = ['1 Quay'], tax_id = 'DE123456789' }
 [[account]]
 name = 'telco'
 currency = 'EUR'
+timezone = 'Asia/Tokyo'
+vendor_balance = '-35.60'
 [[trunk]]
 name = 'inward'
 account = 'telco'
 ingress = { from = '192.0.2.3', buy_deck = 'cost' }
 [[trunk]]
 name = 'alpha'
-account = 'telco'
+account = 'bolt'
 egress = { gateways = ['192.0.2.4:5060'], buy_deck = 'cost' }
 [[trunk]]
 name = 'beta'

@@ -157,8 +157,11 @@ impl RateForm {
         }
         let from = from.flatten();
         self.blanks.has_undated_row |= from.is_none();
-        let destination =
-            if name.contains('\u{fffd}') { Some(Breakout::NONE) } else { Breakout::imported(&on_one_line(name)) };
+        let destination = if name.contains('\u{fffd}') || name == "--" {
+            Some(Breakout::NONE)
+        } else {
+            Breakout::imported(&on_one_line(name))
+        };
         let destination = destination.unwrap_or_else(|| {
             self.nameless.count(line);
             Breakout::NONE

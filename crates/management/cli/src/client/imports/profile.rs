@@ -28,6 +28,9 @@ pub(crate) struct RateProfile {
     /// Skip titles and notes that contain this text, or the sheet of this name. Repeatable.
     #[arg(long, value_name = "TEXT")]
     ignore_note: Vec<String>,
+    /// Skip every line that begins with these words, even a rate. Repeatable.
+    #[arg(long, value_name = "TEXT")]
+    skip_line: Vec<String>,
     /// Billing increment for rows without one, such as 60/1.
     #[arg(long, value_name = "INITIAL/NEXT")]
     increment: Option<String>,
@@ -77,6 +80,7 @@ impl RateProfile {
             named("deleted", &self.deleted),
             named("remark", &self.remark),
             named("ignore_note", &self.ignore_note),
+            named("skip_line", &self.skip_line),
             named("increment", &self.increment),
             named("prefix_increment", &self.prefix_increment),
             named("timezone", &self.timezone),

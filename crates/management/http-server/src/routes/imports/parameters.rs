@@ -97,6 +97,15 @@ sheet_parameters!(OfZones {
     pub(super) deck: Option<String>,
 });
 
+sheet_parameters!(OfTable {
+    /// Allow rows to move from one account to another.
+    #[serde(default, rename = "move")]
+    pub(super) moves: bool,
+    /// Allow caller IDs and destinations of other accounts.
+    #[serde(default)]
+    pub(super) allow_foreign: bool,
+});
+
 sheet_parameters!(OfUsers {
     /// Allow rows to move from one account to another.
     #[serde(default, rename = "move")]
@@ -128,6 +137,8 @@ pub(super) struct RateProfile {
     remark: Option<Vec<String>>,
     /// Skip titles and notes that contain this text, or the sheet of this name.
     ignore_note: Option<Vec<String>>,
+    /// Skip every line that begins with these words, even a rate.
+    skip_line: Option<Vec<String>>,
     /// Billing increment for rows without one, such as `60/1`.
     increment: Option<String>,
     /// Time zone of dates without an offset, such as `Europe/Berlin`.
@@ -169,4 +180,16 @@ pub(super) struct RateProfile {
     /// If the headers fit no stored profile: `changed` keeps the stored options, `new` uses none. Not stored.
     #[schemars(extend("enum" = ["changed", "new"]))]
     layout: Option<String>,
+}
+
+/// How a file writes dates and amounts.
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "`Profile::set` parses these")]
+pub(super) struct Notation {
+    /// How to read 03/02/2027.
+    #[schemars(extend("enum" = ["day-first", "month-first"]))]
+    dates: Option<String>,
+    /// The decimal sign, if amounts such as 1,250 are ambiguous.
+    #[schemars(extend("enum" = ["comma", "point"]))]
+    decimal: Option<String>,
 }

@@ -1,0 +1,82 @@
+//! What the CDRs of another switch have beyond those of a partner: each call's customer, vendor and cost.
+
+use crate::columns::Column;
+use crate::file_errors::excerpt;
+use crate::values::{Read, problem};
+use rustc_hash::FxHashSet;
+use std::sync::Arc;
+
+/// The most different customers and vendors in a file.
+const MAX_NAMES: usize = 100_000;
+/// The most characters that are kept of a name.
+const MAX_NAME_CHARS: usize = 200;
+
+/// The further fields.
+#[rustfmt::skip]
+pub(super) const COLUMNS: [Column; 3] = [
+    Column::needed("account", &[
+        "customer", "client", "customeracc", "customeraccid", "customeraccount", "accountname", "accountnumber",
+        "accountcode", "username",
+    ]),
+    Column::optional("vendor", &["carrier", "supplier", "provider", "trunk", "vendorid", "vendorname"]),
+    Column::optional("cost", &["vendorprice", "vendorcost", "buyprice", "buycost", "buyamount"]),
+];
+
+/// Further headers of a partner's fields, as YETI, ASTPP and MagnusBilling write them.
+const SPELLINGS: [(&str, &[&str]); 6] = [
+    ("called", &["dstprefixin", "calledstation"]),
+    ("caller", &["srcprefixin"]),
+    ("start", &["timestart"]),
+    ("billed", &["billseconds"]),
+    ("duration", &["sessiontime"]),
+    ("amount", &["customerprice", "sellprice", "debit", "sessionbill", "revenue"]),
+];
+
+/// The parties of one call of another switch.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct CallParties {
+    /// The customer as the file names it.
+    pub account: Arc<str>,
+    /// The vendor as the file names it; empty if it does not.
+    pub vendor: Arc<str>,
+    /// The currency code of the customer's charge; empty if the file has none.
+    pub currency: Arc<str>,
+    /// The vendor's charge in millionths of its currency, if the file has it.
+    pub cost: Option<i64>,
+    /// Whether the calling and the called number are written with a `+`.
+    pub has_plus: [bool; 2],
+}
+
+/// A partner's fields, followed by [`COLUMNS`]. It leaks their headers, so it is called once.
+pub(super) fn with_parties(of_partner: &[Column]) -> Vec<Column> {
+    let is_taken = |header: &&str| COLUMNS.iter().any(|it| it.name == *header || it.spellings.contains(header));
+    let respelt = |column: &Column| {
+        let more = SPELLINGS.iter().filter(|(name, _)| *name == column.name).flat_map(|(_, headers)| *headers);
+        let mut column = *column;
+        column.spellings =
+            Vec::from_iter(column.spellings.iter().chain(more).copied().filter(|it| !is_taken(it))).leak();
+        column
+    };
+    of_partner.iter().map(respelt).chain(COLUMNS).collect()
+}
+
+/// Stores each name once.
+#[derive(Default)]
+pub(super) struct Names(FxHashSet<Arc<str>>);
+
+impl Names {
+    pub(super) fn shared(&mut self, name: &str) -> Read<Arc<str>> {
+        if let Some(known) = self.0.get(name) {
+            return Ok(Arc::clone(known));
+        }
+        if self.0.len() >= MAX_NAMES {
+            return problem(
+                format!("the file names more than {MAX_NAMES} parties"),
+                "map the right column with --column",
+            );
+        }
+        let name = Arc::from(excerpt(name, MAX_NAME_CHARS));
+        self.0.insert(Arc::clone(&name));
+        Ok(self.0.get(&name).cloned().unwrap_or(name))
+    }
+}

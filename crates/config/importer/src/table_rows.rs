@@ -1,0 +1,190 @@
+//! Import of the rows of a table, such as accounts, trunks or routes. The columns are the table's declared keys.
+//!
+//! A line creates its row or changes the keys that it has values for. Several lines for one row add to its lists.
+
+mod keys;
+mod list;
+mod value;
+
+pub use list::{RowList, WrittenRows};
+
+use crate::cells::Cells;
+use crate::codes::codes;
+use crate::columns::{Column, Layout};
+use crate::file_errors::FileErrors;
+use crate::list::Report;
+use crate::sheet::{Form, Sheet, reader};
+use crate::values::Read;
+use keys::{Key, TableKeys};
+use list::WrittenRow;
+use schema::import_options::Profile;
+use schema::{Kind, RowKey};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::path::Path;
+use std::sync::Arc;
+use value::CellReader;
+
+reader! {
+    /// Reads a file with rows of one table.
+    TableRows of TableForm => WrittenRows
+}
+
+impl TableRows {
+    /// The tables that can be imported, each before those that refer to it.
+    pub const KINDS: [Kind; 5] = keys::KINDS;
+    /// The options of a [`Profile`] that apply.
+    pub const OPTIONS: &[&str] = &["column", "ignore_column", "dates", "decimal"];
+
+    /// Creates a reader; `None` unless `kind` is one of [`Self::KINDS`]. `file` is the path shown in error messages.
+    #[must_use]
+    pub fn new(file: &Path, kind: Kind) -> Option<Self> {
+        let written = WrittenRows { kind, file: file.into(), rows: BTreeMap::new(), report: Report::default() };
+        let form = TableForm { keys: TableKeys::of(kind)?, reader: CellReader::default(), written };
+        Some(Self { sheet: Sheet::new(file, form) })
+    }
+}
+
+struct TableForm {
+    keys: &'static TableKeys,
+    reader: CellReader,
+    written: WrittenRows,
+}
+
+impl Form for TableForm {
+    const COLUMNS: &'static [Column] = &[];
+
+    const MAX_ROWS: usize = 100_000;
+
+    const ROW_BYTES: usize = 5_000;
+
+    const HAS_DIGITS: bool = false;
+
+    fn columns(&self) -> &'static [Column] {
+        &self.keys.columns
+    }
+
+    fn configure(&mut self, profile: &Profile) {
+        self.reader = CellReader::new(profile);
+    }
+
+    /// An unknown column may hold a limit or a balance, so none is skipped unasked.
+    fn check(&mut self, layout: &Layout, errors: &mut FileErrors) {
+        for &place in &layout.unmapped {
+            let header = &layout.headers[place];
+            let map = layout.map_option(place, self.keys.nearest(header).unwrap_or("KEY"));
+            let hint = format!("map it with {map}, or skip it with {}", layout.ignore_option(place));
+            errors.cell(layout.line, place, header, format!("{} have no such key", self.written.kind.plural()), hint);
+        }
+    }
+
+    fn stands_in(&mut self, file: &Arc<Path>) {
+        self.written.file = file.clone();
+    }
+
+    fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) {
+        let (known_errors, mut fields, mut prefixes) = (errors.count(), json!({}), Vec::new());
+        for (at, key) in self.keys.keys.iter().enumerate() {
+            let Some(header) = cells.layout.header(at) else { continue };
+            if key.path == "prefix" {
+                prefixes = cells.need(at, errors, route_prefixes).unwrap_or_default();
+            } else if self.keys.columns[at].needed || !value::is_empty(key.declared, cells.text(at)) {
+                let value = cells.need(at, errors, |text| self.reader.read(key.declared, header, text));
+                value.into_iter().for_each(|value| set(&mut fields, key, value));
+            }
+        }
+        let currencies = std::mem::take(&mut self.reader.currencies);
+        if errors.count() > known_errors {
+            return;
+        }
+        let mut row = WrittenRow { line: cells.line(), fields, currencies };
+        if self.written.kind != Kind::Route {
+            let key = row.fields["name"].as_str().and_then(|name| RowKey::of_id(self.written.kind, None, name));
+            return self.add(key, row, errors);
+        }
+        let plan = row.fields.as_object_mut().and_then(|fields| fields.remove("plan")).unwrap_or_default();
+        for prefix in prefixes {
+            row.fields["prefix"] = prefix.to_string().into();
+            let [hours, origin] = ["hours", "origin"].map(|key| row.fields[key].as_str().map(Into::into));
+            let key = plan.as_str().map(|plan| RowKey::Route { plan: plan.into(), prefix, hours, origin });
+            self.add(key, row.clone(), errors);
+        }
+    }
+
+    fn rows(&self) -> usize {
+        self.written.rows.len()
+    }
+
+    fn finish(&mut self, report: Report, errors: &mut FileErrors) {
+        if let Some(amount) = self.reader.ambiguous_amount() {
+            let what = format!("the point in {amount} may separate thousands");
+            errors.line(1, what, "save the file without thousands separators, or give --decimal point".into());
+        }
+        self.written.report = report;
+    }
+}
+
+impl TableForm {
+    fn into_list(self) -> WrittenRows {
+        self.written
+    }
+
+    fn add(&mut self, key: Option<RowKey>, row: WrittenRow, errors: &mut FileErrors) {
+        let Some(key) = key else { return errors.line(row.line, "the row has no name".into(), "fill it in".into()) };
+        match self.written.rows.entry(key) {
+            Entry::Vacant(place) => drop(place.insert(row)),
+            Entry::Occupied(mut first) => {
+                first.get_mut().currencies.extend(row.currencies);
+                if let Err(what) = merge(&mut first.get_mut().fields, row.fields, "") {
+                    let what = format!("{} is also on line {}, {what}", first.key(), first.get().line);
+                    errors.line(row.line, what, "correct or remove one of the lines".into());
+                }
+            }
+        }
+    }
+}
+
+/// The most entries that several lines may add to one list.
+const MAX_MERGED_ENTRIES: usize = 1_000;
+
+fn route_prefixes(text: &str) -> Read<Vec<schema::Prefix>> {
+    if text == "*" || text.eq_ignore_ascii_case("default") {
+        return Ok(vec![schema::Prefix::EMPTY]);
+    }
+    Ok(codes(text, "")?.into_vec())
+}
+
+/// Sets a key. One such as `trunks.priority` applies to each item that the line has in that list.
+fn set(fields: &mut Value, key: &Key, value: Value) {
+    let mut path: Vec<&str> = key.path.split('.').collect();
+    let Some(last) = path.pop() else { return };
+    let above = path.into_iter().fold(fields, |table, name| &mut table[name]);
+    match above.as_array_mut() {
+        Some(items) => items.iter_mut().filter(|it| it.is_object()).for_each(|it| it[last] = value.clone()),
+        None if key.is_of_items => *above = json!([{ last: value }]),
+        None => above[last] = value,
+    }
+}
+
+/// Adds a further line of a row. The error says how it conflicts.
+fn merge(known: &mut Value, more: Value, key: &str) -> Result<(), String> {
+    match (known, more) {
+        (known @ Value::Null, more) => *known = more,
+        (known @ Value::Object(_), Value::Object(more)) => {
+            for (key, value) in more {
+                merge(&mut known[&key], value, &key)?;
+            }
+        }
+        (Value::Array(known), Value::Array(mut more)) => {
+            if known.len() + more.len() > MAX_MERGED_ENTRIES {
+                return Err(format!("and would have more than {MAX_MERGED_ENTRIES} entries in `{key}`"));
+            }
+            more.retain(|item| !known.contains(item));
+            known.extend(more);
+        }
+        (known, more) if *known == more => {}
+        _ => return Err(format!("with another `{key}`")),
+    }
+    Ok(())
+}

@@ -1,0 +1,177 @@
+//! Turns the lines of a file into a change of the tables, through the same edits as the API's.
+
+use crate::currency;
+use crate::list::{List, Report, Sample, Summary};
+use rust_decimal::Decimal;
+use schema::resource::{Action, Edit, Edits, Permits};
+use schema::{Change, Error, Kind, Row, RowKey, SourceLine, Tables};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+/// The most errors that are reported.
+const MAX_ERRORS: usize = 100;
+/// Edits stop at an invalid row, and are repeated without it to find the next. This bounds the edits of all rounds.
+const MAX_REPEATED_EDITS: usize = 20_000;
+
+/// The values that a file has for one row.
+#[derive(Clone)]
+pub(super) struct WrittenRow {
+    /// Its first line.
+    pub(super) line: u32,
+    pub(super) fields: Value,
+    /// The currencies that its amounts name.
+    pub(super) currencies: Vec<&'static str>,
+}
+
+/// The rows of a file, before they are compared with the tables.
+pub struct WrittenRows {
+    pub(super) kind: Kind,
+    pub(super) file: Arc<Path>,
+    pub(super) rows: BTreeMap<RowKey, WrittenRow>,
+    pub(super) report: Report,
+}
+
+/// The change that a file makes to the tables that it was resolved against.
+#[derive(Debug)]
+pub struct RowList {
+    change: Change,
+    after: Tables,
+    summary: Summary,
+    report: Report,
+}
+
+impl WrittenRows {
+    /// Completes the rows from the tables, and validates the result.
+    ///
+    /// # Errors
+    /// Returns up to a hundred invalid rows, each with its line.
+    pub fn resolve(mut self, tables: &Tables, permits: Permits) -> Result<RowList, Vec<Error>> {
+        let mut rows = Vec::from_iter(&self.rows);
+        rows.sort_by_key(|(_, row)| row.line);
+        let edits = rows.iter().map(|(key, row)| self.edit(tables, key, row)).collect();
+        let (mut edits, mut errors) = (Edits { edits, permits, ..Edits::default() }, Vec::new());
+        let added = edits.edits.iter().filter(|edit| matches!(edit.action, Action::Create { .. })).count();
+        let edited = loop {
+            let refusals = match edits.apply(tables) {
+                Ok(edited) if errors.is_empty() => break edited,
+                Ok(_) => return Err(errors),
+                Err(refusals) => refusals,
+            };
+            let invalid = refusals
+                .first()
+                .and_then(|first| first.edit.filter(|_| refusals.iter().all(|it| it.edit == first.edit)));
+            errors.extend(refusals.into_iter().take(MAX_ERRORS).map(|refusal| {
+                let (row, line) =
+                    refusal.edit.map_or((refusal.row, 1), |at| (Some(rows[at].0.to_string()), rows[at].1.line));
+                let parts = Vec::from_iter([row, refusal.field, Some(refusal.what)].into_iter().flatten());
+                self.error(line, parts.join(": "), refusal.hint)
+            }));
+            match invalid.filter(|_| errors.len() < MAX_ERRORS && errors.len() * rows.len() < MAX_REPEATED_EDITS) {
+                Some(at) => drop((rows.remove(at), edits.edits.remove(at))),
+                None => return Err(errors),
+            }
+        };
+        let totals = self.opening_balances(tables, &edited.after)?;
+        self.report.notes.extend(totals);
+        self.report.warnings.extend(edited.losses);
+        let put = edited.change.put.iter().filter(|row| row.key().kind() == self.kind).count();
+        let (rows, changed) = (self.rows.len(), put.saturating_sub(added));
+        let summary = Summary { rows, added, changed, same: rows.saturating_sub(put), ..Summary::default() };
+        Ok(RowList { change: edited.change, after: edited.after, summary, report: self.report })
+    }
+
+    fn error(&self, line: u32, what: String, hint: String) -> Error {
+        Error::Written { place: SourceLine { file: self.file.clone(), line }, what, hint }
+    }
+
+    fn edit(&self, tables: &Tables, key: &RowKey, row: &WrittenRow) -> Edit {
+        let action = Action::Create { kind: self.kind, parent: key.parent().cloned(), row: row.fields.clone() };
+        let create = Edit { action, if_match: None };
+        let existing = if row.fields["hours"].is_null() {
+            tables.get(key).map(|_| key.clone())
+        } else {
+            // The tables may spell a route's hours differently.
+            Edits { edits: vec![create.clone()], ..Edits::default() }.shown(tables).pop().flatten().map(|it| it.key)
+        };
+        existing.map_or(create, |key| Edit { action: Action::Patch(key, row.fields.clone()), if_match: None })
+    }
+
+    /// Checks the amounts of accounts, and returns the totals of their new opening balances.
+    fn opening_balances(&self, before: &Tables, after: &Tables) -> Result<Vec<String>, Vec<Error>> {
+        let (mut totals, mut errors) = (BTreeMap::<_, Decimal>::new(), Vec::new());
+        for (key, row) in &self.rows {
+            let Some(Row::Account(account)) = after.get(key) else { continue };
+            if let Some(named) = row.currencies.iter().find(|named| !currency::fits(named, account.currency.as_str())) {
+                let what = format!("{key} is in {}, but an amount is in {named}", account.currency);
+                errors.push(self.error(row.line, what, "convert the amount, or correct the currency".into()));
+            }
+            let was = before.accounts().get(&account.name);
+            for (field, was, now, [negative, positive]) in [
+                (
+                    "balance",
+                    was.and_then(|it| it.balance),
+                    account.balance,
+                    ["customers owe you", "customers have prepaid"],
+                ),
+                (
+                    "vendor_balance",
+                    was.and_then(|it| it.vendor_balance),
+                    account.vendor_balance,
+                    ["you owe vendors", "you have prepaid vendors"],
+                ),
+            ] {
+                if let Some(posted) = was.filter(|_| was != now) {
+                    let what = format!("{key} already has the opening `{field}` {posted}, which is posted only once");
+                    let hint = "empty the cell, and post the difference with `tandem accounts pay --correction`";
+                    errors.push(self.error(row.line, what, hint.into()));
+                } else if let Some(amount) = now.filter(|amount| was.is_none() && !amount.is_zero()) {
+                    let total = totals
+                        .entry((if amount < Decimal::ZERO { negative } else { positive }, account.currency))
+                        .or_default();
+                    *total = total.saturating_add(amount.abs());
+                }
+            }
+        }
+        errors.truncate(MAX_ERRORS);
+        let totals =
+            totals.into_iter().map(|((who, currency), total)| format!("opening balances: {who} {total} {currency}"));
+        if errors.is_empty() { Ok(totals.collect()) } else { Err(errors) }
+    }
+}
+
+impl RowList {
+    /// The rows that are new or differ.
+    #[must_use]
+    pub const fn as_change(&self) -> &Change {
+        &self.change
+    }
+}
+
+impl List for RowList {
+    fn rows(&self) -> impl Iterator<Item = Row> + '_ {
+        self.change.put.iter().cloned()
+    }
+
+    fn summary(&self, _: &Tables) -> Summary {
+        self.summary
+    }
+
+    fn report(&self) -> &Report {
+        &self.report
+    }
+
+    /// The lines of the change show the rows instead.
+    fn samples(&self) -> Vec<Sample> {
+        Vec::new()
+    }
+
+    fn put_into(&self, tables: &mut Tables) {
+        tables.clone_from(&self.after);
+    }
+
+    fn change(&self, _: &Tables) -> Result<Change, Vec<Error>> {
+        Ok(self.change.clone())
+    }
+}
