@@ -21,6 +21,7 @@ OF_ALL = {
     "RaftNoLeader", "CallsStopped", "CallsFail", "PhonesGone", "WebhookBehind", "ScheduledChangeFailed", "MailNotSent",
     "MonthNotClosed", "CdrHistoryLost",
 }
+OF_GRAFANA = {"__range", "__interval", "__interval_ms", "__rate_interval"}
 mistakes = []
 
 
@@ -111,7 +112,7 @@ def check_dashboards(known):
         if board["uid"] in uids:
             wrong(f"{path.name}: uid is taken: {board['uid']}")
         uids.add(board["uid"])
-        variables = {variable["name"] for variable in board["templating"]["list"]}
+        variables = {variable["name"] for variable in board["templating"]["list"]} | OF_GRAFANA
         titles = [panel["title"] for panel in board["panels"]]
         for panel in board["panels"]:
             where = f"{path.name}: {panel['title']}"

@@ -29,7 +29,7 @@ GREEN, RED, GREY, INK, PAPER, PANEL = "#56a64b", "#e02f44", "#8e8e8e", "#d8d9da"
 STEPS = 300
 LEGEND = 9
 # The labels that name a table's row, in order.
-ROW_LABELS = ("severity", "alertname", "subject", "account", "trunk", "direction", "reason")
+ROW_LABELS = ("severity", "alertname", "subject", "account", "trunk", "direction", "reason", "result")
 
 
 class Refused(Exception):
@@ -63,8 +63,9 @@ class Prometheus:
         return [(one["metric"], float(one["value"][1])) for one in asked]
 
 
-def filled(query, step):
+def filled(query, step, span):
     """A query with dashboard variables set to All, and Grafana's built-in variables substituted."""
+    query = query.replace("$__range", f"{span}s").replace("$__interval_ms", str(step * 1000))
     query = query.replace("$__rate_interval", f"{max(60, step * 4)}s").replace("$__interval", f"{step}s")
     return re.sub(r"\$(site|direction|trunk|account|node)\b", ".*", query)
 
@@ -176,7 +177,7 @@ def draw_lines(box, panel, lines, step):
 
 
 def draw_bands(box, panel, lines, step):
-    """A state-timeline: each value has the colour of its threshold, and missing data is blank."""
+    """A state-timeline: each value has the colour of its mapping, and missing data is blank."""
     lines, defaults = sorted(lines), panel["fieldConfig"]["defaults"]
     if not lines:
         return [text(box.x + box.width / 2, box.y + box.height / 2, "no data", 13, RED, "middle")]
@@ -198,6 +199,8 @@ def colour_of(defaults, value):
     for step in defaults.get("thresholds", {}).get("steps", []):
         if step.get("value") is None or value >= step["value"]:
             colour = step["color"]
+    for mapping in defaults.get("mappings", []):
+        colour = mapping["options"].get(f"{value:g}", {}).get("color", colour)
     return {"green": GREEN, "red": RED, "yellow": "#f2cc0c", "orange": "#ff9830"}.get(colour, colour if colour.startswith("#") else INK)
 
 
@@ -260,7 +263,8 @@ def draw_panel(prometheus, panel):
     width, height = place["w"] * COLUMN - MARGIN, place["h"] * ROW - MARGIN
     out = [f'<rect x="{x}" y="{y}" width="{width}" height="{height}" rx="3" fill="{PANEL}" stroke="#2c3235"/>', text(x + 8, y + 17, panel["title"], 13, weight="bold")]
     box = Box(x + 8, y + 28, width - 16, height - 34, prometheus.start, prometheus.end)
-    targets = [(target, filled(target["expr"], prometheus.step)) for target in panel.get("targets", [])]
+    interval = max(prometheus.step, 60 * int(panel.get("interval", "0m").removesuffix("m")))
+    targets = [(target, filled(target["expr"], interval, prometheus.end - prometheus.start)) for target in panel.get("targets", [])]
     kind = panel["type"]
     if kind == "stat":
         answers = [(name_of(target, labels), value) for target, query in targets for labels, value in prometheus.now(query)]

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 /// Panels that show nothing while nothing of their kind has happened; whether a query of them is answered at all is tried all the same.
-const QUIET: &[&str] = &[];
+const QUIET: &[&str] = &["Credit left, lowest accounts", "Registrations with carriers", "Time to certificate expiry"];
 
 /// Every panel of which no query has returned a value, with what it asked.
 pub(crate) fn empty_panels(prometheus: &Prometheus<'_>, span: Duration) -> Vec<String> {
@@ -60,4 +60,8 @@ fn filled(query: &str) -> String {
     ["$site", "$direction", "$trunk", "$account", "$node"]
         .iter()
         .fold(query.to_owned(), |query, name| query.replace(name, ".*"))
+        .replace("$__range", "1h")
+        .replace("$__rate_interval", "1m")
+        .replace("$__interval_ms", "2000")
+        .replace("$__interval", "2s")
 }
