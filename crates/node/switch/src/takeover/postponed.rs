@@ -420,10 +420,16 @@ async fn find(here: Arc<Calls>, former: NodeIncarnation, party: RemoteParty, del
     while is_wanted() && !is_fenced(&here, former) {
         tokio::time::sleep(LOOK).await;
     }
-    let found = if is_wanted() { probes::search(&here, former.node, &party, is_wanted).await } else { None };
+    let hash = census::hash(party.flow);
+    let is_waiting = || {
+        let state = postponed.0.lock();
+        let calls = state.searches.get(&former).and_then(|search| search.get(&hash));
+        calls.into_iter().flatten().any(|id| state.calls.contains_key(id))
+    };
+    let found =
+        if is_wanted() { probes::search(&here, former.node, &party, is_wanted, is_waiting).await } else { None };
     let mut state = postponed.0.lock();
     let (Some((found, flow)), Some(search)) = (found, state.searches.get_mut(&former)) else { return };
-    let hash = census::hash(party.flow);
     let calls = search.remove(&hash).unwrap_or_default();
     if found == Found::FailedOver {
         state.failed_over.entry(former).or_default().insert(hash);

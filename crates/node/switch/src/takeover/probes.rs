@@ -123,13 +123,14 @@ impl Probes {
         tokio::time::timeout(SESSION_TIMEOUT, self.clients.request(&branch, request, flow)).await.ok()?.ok()?.code()
     }
 
-    /// Like [`Self::await_ping`], for a peer that responds only within its calls.
-    async fn await_response(&self, party: &RemoteParty) -> Flow {
+    /// Like [`Self::await_ping`], for a peer that responds only within its calls. Once no call `is_waiting`, the dialog
+    /// has been taken over, and a probe would arrive out of sequence.
+    async fn await_response(&self, party: &RemoteParty, is_waiting: impl Fn() -> bool) -> Flow {
         let in_dialog = async {
             let Some(flow) = party.direct.filter(|_| !party.is_tied) else { return pending().await };
             loop {
                 tokio::time::sleep(DIALOG_PROBE_DELAY).await;
-                if self.probe_dialog(&party.dialog, flow).await.is_some() {
+                if is_waiting() && self.probe_dialog(&party.dialog, flow).await.is_some() {
                     return flow;
                 }
             }
@@ -193,8 +194,9 @@ pub(super) async fn search(
     fenced: NodeId,
     party: &RemoteParty,
     is_wanted: impl Fn() -> bool,
+    is_waiting: impl Fn() -> bool,
 ) -> Option<(Found, Flow)> {
-    let (began, mut response) = (supervise::now().mono, pin!(here.effects.probes.await_response(party)));
+    let (began, mut response) = (supervise::now().mono, pin!(here.effects.probes.await_response(party, is_waiting)));
     let registered = |timeout| registration(here, fenced, party, supervise::now().mono.since(began), timeout);
     tokio::select! {
         biased;
