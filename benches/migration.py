@@ -47,9 +47,9 @@ def load(node: Node, decks: Decks) -> None:
     table("accounts", "name,currency,kind,plan,sell_deck",
           [f"{name},USD,carrier,az,{'gold' if name == 'customer007' else 'standard'}" for name in moved]
           + [f"{name},USD,carrier,," for name in VENDORS])
-    table("trunks", "name,account,ingress.from,egress.gateways,egress.buy_deck",
-          [f"{name},{name},127.77.9.{at + 1},," for at, name in enumerate(moved)]
-          + [f"{name},{name},,127.77.10.{at + 1},{name}" for at, name in enumerate(VENDORS)])
+    table("trunks", "name,account,ingress.plan,ingress.from,egress.gateways,egress.buy_deck",
+          [f"{name},{name},az,127.77.9.{at + 1},," for at, name in enumerate(moved)]
+          + [f"{name},{name},,,127.77.10.{at + 1},{name}" for at, name in enumerate(VENDORS)])
     table("routes", "plan,prefix,trunk",
           [f"az,{code},{name}" for code in COUNTRIES for name in VENDORS if (code, name) != (233, "vendor05")])
 

@@ -19,7 +19,7 @@ OF_PROMETHEUS = {"up", "ALERTS"}
 # Cluster-wide alerts, which have no trunk or site label.
 OF_ALL = {
     "RaftNoLeader", "CallsStopped", "CallsFail", "PhonesGone", "WebhookBehind", "ScheduledChangeFailed", "MailNotSent",
-    "MonthNotClosed", "CdrHistoryLost",
+    "MonthNotClosed", "CdrHistoryLost", "EssentialCallsBroken",
 }
 OF_GRAFANA = {"__range", "__interval", "__interval_ms", "__rate_interval"}
 mistakes = []

@@ -19,6 +19,10 @@ scrape_configs:
     # Nodes export their own node and site labels. The target labels apply to `up`, which exists for failed nodes too,
     # and to `process_*`, which has no labels.
     honor_labels: true
+    # Nodes from `tandem init` serve HTTPS; copy their ca.pem here. Omit these three lines for plain HTTP.
+    scheme: https
+    tls_config:
+      ca_file: /etc/prometheus/tandem/ca.pem
     # A token with the `metrics` scope ([http] tokens in node.toml). Do not commit it. Omit these two lines for nodes
     # that listen on loopback without tokens.
     authorization:

@@ -196,7 +196,7 @@ fn one_off_charges_are_invoiced_corrected_paid_and_closed_automatically() {
     configure("", "");
     run("invoices close 2020-10");
     run("accounts charge acme 10 Support --date 2021-01-05 --ref support");
-    configure(&page.blocks("Close each month automatically").concat(), "");
+    configure(&page.blocks("Close periods automatically").concat(), "");
     wait_until("the month closes by itself", WAIT, || documents(&node).len() == corrected.len() + 2);
     assert!(run("accounts pay us 11.90 --ref SEPA/INV-000007")["warning"].is_string(), "it is the invoice of acme");
     run("accounts pay acme 11.90 --ref SEPA/INV-000007");

@@ -45,6 +45,7 @@ mod lookups;
 mod mail;
 mod media_services;
 mod menus;
+mod migration;
 mod newer;
 mod numbers;
 mod overload;

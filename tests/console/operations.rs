@@ -117,7 +117,7 @@ fn find_a_call(demo: &Demo<'_>) {
     browser.open(&format!("/calls?number={written}"));
     browser.expect(&format!("{number} acme-pbx"));
     browser.open("/calls?account=Acme");
-    browser.expect("There is no account named Acme");
+    browser.expect("There is no account Acme");
     browser.open("/calls/0.0.0");
     browser.expect("There is no call");
     open_first_call(browser, "/calls?destination=Pakistan+mobile&outcome=answered", "no longer stored");

@@ -17,7 +17,7 @@ const ENDINGS: [&str; 5] = [
     "signalling/trunk/src/cause.rs",
 ];
 /// All files that write reasons, including one-word reasons.
-const WRITERS: [&str; 10] = [
+const WRITERS: [&str; 11] = [
     "signalling/call/src",
     "management/cli/src",
     "management/control/src",
@@ -27,6 +27,7 @@ const WRITERS: [&str; 10] = [
     "signalling/stir/src",
     "node/switch/src",
     "node/tandem/src",
+    "config/schema/src/dialled.rs",
     "signalling/trunk/src",
 ];
 /// In a statement with one of these, a string is a log message, a diagnostic or a SIP reason phrase rather than a CDR reason.

@@ -62,6 +62,8 @@ impl<'lab> Prometheus<'lab> {
             .replace("rules/*.yml", &lab.path("rules-*.yml").display().to_string())
             .replace("scrape_timeout: 5s", &format!("scrape_timeout: {scrape}ms"))
             .replace("- targets: [\"127.0.0.1:9093\"]", "- targets: []")
+            .replace("scheme: https", "scheme: http")
+            .replace("ca_file: /etc/prometheus/tandem/ca.pem", "{}")
             .replace("targets/tandem.yml", &targets.display().to_string())
             .replace("/etc/prometheus/tandem-token", &token.display().to_string());
         assert!(config.contains(&format!("scrape_interval: {scrape}ms")), "{config}");

@@ -456,7 +456,11 @@ impl Run<'_> {
             .up()
             .map(|(_, running)| running.tables.history().iter().map(|info| info.revision).collect())
             .collect();
-        let kept = histories.into_iter().max_by_key(Vec::len).unwrap_or_default();
+        // Full histories have the same length, and a follower may not have applied the last revision yet.
+        let kept = histories
+            .into_iter()
+            .max_by_key(|history| (history.len(), history.iter().max().copied()))
+            .unwrap_or_default();
         self.faults.extend(self.setup.ledger.judge(&kept));
     }
 

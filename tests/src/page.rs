@@ -90,6 +90,12 @@ impl Page {
         rows.filter(|row| !row.starts_with("|-")).map(cells).collect()
     }
 
+    /// The contents of its fenced blocks in `language`, without indentation.
+    pub fn listings(&self, language: &str) -> Vec<String> {
+        let blocks = self.text.split(FENCE).skip(1).step_by(2).filter_map(|block| block.strip_prefix(language));
+        blocks.map(|block| block.trim().lines().flat_map(|line| [line.trim(), "\n"]).collect()).collect()
+    }
+
     /// Commands that are named anywhere in its text.
     pub fn mentions(&self) -> Vec<String> {
         let text = self.text.split(FENCE).step_by(2).flat_map(str::split_whitespace).collect::<Vec<_>>().join(" ");

@@ -43,6 +43,21 @@ groups:
             `tandem schedule` shows the error. If it was a cut-over, calls to the number may fail until the change is
             made by hand.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#scheduledchangefailed"
+      - alert: EmergencyCallFailed
+        expr: sum by (node, site) (increase(tandem_emergency_calls_total{result="failed"}[10m])) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "An emergency call has failed on {{ $labels.node }} in {{ $labels.site }}"
+          description: "`tandem doctor` names the call. Contact the caller, then repair the route."
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#emergencycallfailed"
+      - alert: EssentialCallsBroken
+        expr: max by (kind) (tandem_essential_calls_broken{kind=~"emergency|helpline"}) > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Some customers' {{ $labels.kind }} calls would fail"
+          description: "`tandem doctor` lists them with the reason."
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#essentialcallsbroken"
       - alert: MonthNotClosed
         expr: max(tandem_accounts_unclosed) > 0
         for: 6h

@@ -62,6 +62,22 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="ScheduledChangeFailed",alertstate="firing",severity="page"}', value: 1}
       - {expr: ALERTS, eval_time: 12m, exp_samples: []}
+  - name: one failed emergency call pages, and a broken emergency route opens a ticket
+    interval: 1m
+    input_series:
+      - {series: 'tandem_emergency_calls_total{result="failed",node="fra-1",site="fra"}', values: 0 0 0 1x20}
+      - {series: 'tandem_emergency_calls_total{result="answered",node="fra-1",site="fra"}', values: 0+1x23}
+      - {series: 'tandem_essential_calls_broken{kind="emergency",node="fra-1",site="fra"}', values: 2x17 0x5}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 4m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="EmergencyCallFailed",alertstate="firing",node="fra-1",severity="page",site="fra"}', value: 1}
+      - expr: ALERTS
+        eval_time: 16m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="EssentialCallsBroken",alertstate="firing",kind="emergency",severity="ticket"}', value: 1}
+      - {expr: ALERTS, eval_time: 21m, exp_samples: []}
   - name: a month that stays open for six hours opens a ticket
     interval: 5m
     input_series:

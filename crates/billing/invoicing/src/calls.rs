@@ -54,7 +54,11 @@ impl Sub for Usage {
 
 /// The name under which a charge is summed on an invoice.
 pub(crate) fn label(charge: &Charge) -> String {
-    match (charge.role.is_inbound(), charge.destination.as_str()) {
+    // A CDR escapes the first sign of a name that a spreadsheet would take for a formula.
+    let unescaped = [("%3D", "="), ("%2B", "+"), ("%2D", "-"), ("%40", "@")]
+        .into_iter()
+        .find_map(|(code, sign)| Some([sign, charge.destination.strip_prefix(code)?].concat()));
+    match (charge.role.is_inbound(), unescaped.as_deref().unwrap_or(&charge.destination)) {
         (true, "") => "Inbound calls".to_owned(),
         (true, name) => format!("Inbound calls: {name}"),
         (false, "") if charge.prefix.is_empty() => "Calls".to_owned(),

@@ -122,4 +122,6 @@ pub struct Netting {
     /// The debt that both sides can cancel without a transfer: the smaller of the two, in whole minor units.
     #[schemars(extend("format" = "decimal"))]
     pub offset: String,
+    /// Whether the partner's invoice for the period is still to be issued, so that `sales` lacks its tax and rounding.
+    pub awaits_invoice: bool,
 }

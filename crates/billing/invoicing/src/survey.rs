@@ -42,7 +42,8 @@ pub fn survey(
     let (span, mut unowned) = (utc.start(period.first)..utc.start(period.end()), 0);
     cdr::scan(store, filter, |row| {
         let ended = row.ended();
-        unowned += u64::from(row.customer().is_empty() && span.contains(&ended) && row.is_unpriced());
+        let is_test = || row.get(cdr::Column::IngressTrunk).starts_with(schema::Trunk::TEST);
+        unowned += u64::from(row.customer().is_empty() && span.contains(&ended) && row.is_unpriced() && !is_test());
         for account in &payers(row) {
             if let Some(sums) = accounts.get_mut(account).filter(|sums| sums.read.contains(&ended)) {
                 let currency = sums.scope.currency;

@@ -97,6 +97,7 @@ impl Billing<'_> {
             payments: self.shown(paid - received),
             closing: self.shown(our_closing - their_closing),
             offset: self.shown(Money(mutual.0 - mutual.0 % minor_unit)),
+            awaits_invoice: false,
             customer,
             vendor,
         })

@@ -7,7 +7,7 @@ use super::values::{Problem, Read, problem};
 use std::fmt::Display;
 
 /// Placeholders that people and spreadsheets use for an empty value.
-const NOTHING: [&str; 5] = ["-", "–", "n/a", "none", "null"];
+const NOTHING: [&str; 6] = ["-", "--", "–", "n/a", "none", "null"];
 
 /// Whether a cell holds a placeholder for "no value". A spreadsheet error such as `#N/A` is not one.
 pub(super) fn is_nothing(text: &str) -> bool {

@@ -81,7 +81,7 @@ impl Phones {
             return problem(format!("{text:?} may be a block of numbers"), hint);
         }
         self.is_american |= number.digits().symbols().next() == Some(b'1');
-        Ok(number)
+        Ok(schema::phone::normalised(number))
     }
 
     /// After the last number, reports an unconfirmed assumption that numbers are North American.
@@ -97,7 +97,8 @@ impl Phones {
 /// Reads one number that a person has typed: an international one, or a national one of `country`.
 #[must_use]
 pub fn typed_number(text: &str, country: Option<Country>) -> Option<E164> {
-    schema::phone::read(text).or_else(|| within(country?, &schema::phone::without_separators(text), text).ok())
+    schema::dialled::typed(text, country)
+        .or_else(|| within(country?, &schema::phone::without_separators(text), text).ok())
 }
 
 /// Parses a national number, with or without its trunk prefix, which a spreadsheet may have dropped.
@@ -111,7 +112,12 @@ fn within(country: Country, digits: &str, text: &str) -> Read<E164> {
     found.sort_unstable();
     found.dedup();
     match found[..] {
-        [rest] => ["+", code, rest].concat().parse().or_else(|error| unread(text, error)),
+        [rest] => match ["+", code, rest].concat().parse() {
+            Ok(number) if may_be_block(text, number) => {
+                problem(format!("{text:?} may be a block of numbers"), "write one number per line")
+            }
+            number => number.map(schema::phone::normalised).or_else(|error| unread(text, error)),
+        },
         [] => problem(
             format!("{text:?} is not a number in {country}"),
             "write it in E.164 format, for example +442071230000",

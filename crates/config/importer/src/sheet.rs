@@ -5,6 +5,7 @@ mod lines;
 mod unreadable;
 
 pub(super) use form::{Form, Note};
+pub(super) use lines::is_total_label;
 
 use super::columns::{Layout, MAX_COLUMNS, Schema};
 use super::file_errors::{FileErrors, begin, excerpt};

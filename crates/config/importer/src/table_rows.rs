@@ -84,6 +84,7 @@ impl Form for TableForm {
     }
 
     fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) {
+        self.reader.line = cells.line();
         let (known_errors, mut fields, mut prefixes) = (errors.count(), json!({}), Vec::new());
         for (at, key) in self.keys.keys.iter().enumerate() {
             let Some(header) = cells.layout.header(at) else { continue };
@@ -117,9 +118,9 @@ impl Form for TableForm {
     }
 
     fn finish(&mut self, report: Report, errors: &mut FileErrors) {
-        if let Some(amount) = self.reader.ambiguous_amount() {
+        if let Some((line, amount)) = self.reader.ambiguous_amount() {
             let what = format!("the point in {amount} may separate thousands");
-            errors.line(1, what, "save the file without thousands separators, or give --decimal point".into());
+            errors.line(*line, what, "save the file without thousands separators, or give --decimal point".into());
         }
         self.written.report = report;
     }

@@ -182,6 +182,10 @@ pub fn is_valid_caller(digits: Prefix) -> bool {
 /// the last hyphen is valid.
 #[must_use]
 pub fn may_be_block(text: &str, number: E164) -> bool {
+    // `99998-200 - 209` is a range of extensions, even where the whole would be a valid number.
+    if text.replace('–', "-").split_once(" - ").is_some_and(|(first, _)| first.contains('-')) {
+        return true;
+    }
     let Some((_, last)) = text.rsplit_once(['-', '–']).filter(|_| !has_usual_length(number)) else { return false };
     let (whole, digits) = (number.to_string(), last.bytes().filter(u8::is_ascii_digit).count());
     let first = whole.get(..whole.len().saturating_sub(digits)).and_then(|first| first.parse().ok());

@@ -12,6 +12,7 @@ pub mod change;
 pub mod column;
 pub mod country;
 mod cow_map;
+pub mod dialled;
 mod digest;
 pub mod digits;
 pub mod document;

@@ -1,7 +1,9 @@
 //! Phone numbers as people write them in files, requests and forms.
 
-use crate::country::{has_usual_length, may_be_block, trunk_prefix_of};
+use crate::country::{Country, has_usual_length, may_be_block, trunk_prefix_of};
 use crate::digits::E164;
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 /// Removes the visual separators of a number, and a trunk prefix in brackets as in `+44 (0)20` or `+44 (020)`. A zero
 /// that belongs to the number, as in Italy, stays.
@@ -24,6 +26,33 @@ pub fn without_separators(text: &str) -> String {
 #[must_use]
 pub fn read(text: &str) -> Option<E164> {
     without_separators(text).parse().ok().filter(|number| !text.contains('/') && !may_be_block(text, *number))
+}
+
+/// The number that a call to these digits reaches: `+490171…` is `+49171…`.
+#[must_use]
+pub fn normalised(number: E164) -> E164 {
+    without_trunk_prefix(&number.to_string()).and_then(|shorter| shorter.parse().ok()).map_or(number, normalised)
+}
+
+/// The trunk prefix of each country code that has one.
+static TRUNK_PREFIXES: LazyLock<BTreeMap<&'static str, &'static str>> = LazyLock::new(|| {
+    let letters = ('A'..='Z').flat_map(|first| ('A'..='Z').map(move |second| format!("{first}{second}")));
+    let countries = letters.filter_map(|letters| letters.parse::<Country>().ok());
+    countries.map(|country| (country.code(), country.trunk_prefix())).filter(|(_, trunk)| !trunk.is_empty()).collect()
+});
+
+/// Removes a national dialling prefix that was left in after the country code, like the 0 in `+44 (0)20…`; `None` if
+/// there is none. Carriers would connect such a number, but it would match no blocklist entry or rate.
+pub(crate) fn without_trunk_prefix(number: &str) -> Option<String> {
+    let digits = number.strip_prefix('+').filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()))?;
+    let (&code, &trunk) = (1..=3_usize).find_map(|length| TRUNK_PREFIXES.get_key_value(digits.get(..length)?))?;
+    let shorter = ["+", code, digits.strip_prefix(code)?.strip_prefix(trunk)?].concat();
+    let fits = |text: &str| text.parse::<E164>().is_ok_and(has_usual_length);
+    // Real numbers may begin with the digit of the trunk prefix (+7 812…), and in rare cases with 0, so the length
+    // decides.
+    let is_prefix =
+        if trunk.starts_with('0') { fits(&shorter) || !fits(number) } else { fits(&shorter) && !fits(number) };
+    is_prefix.then_some(shorter)
 }
 
 /// Every number from `first` to `last`; `None` unless they have the same length, ascend, and are at most `most`.

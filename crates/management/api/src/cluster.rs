@@ -172,3 +172,12 @@ pub struct StorageWarning {
     /// How to fix it.
     pub fix: String,
 }
+
+/// A node in the format of Prometheus's HTTP service discovery.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ScrapeTarget {
+    /// The host and port of its API.
+    pub targets: Vec<String>,
+    /// Its `node` and `site`.
+    pub labels: std::collections::BTreeMap<String, String>,
+}

@@ -59,7 +59,7 @@ pub use actors::{Actor, Actors};
 pub use backups::{Backup, BackupAction, BackupJob, BackupJobs, Backups, NewBackupJob, NextInvoices, ResumeInvoices};
 pub use bans::{Ban, Bans};
 pub use call_control::{CallAction, CallActionKind, CallActionState, CallActions, CallParty, NewCall, NewCallAction};
-pub use cluster::{Cluster, DataCount, Drain, Member, Rescue, SipAddress, SipAddresses, StorageWarning};
+pub use cluster::{Cluster, DataCount, Drain, Member, Rescue, ScrapeTarget, SipAddress, SipAddresses, StorageWarning};
 pub use code::Code;
 pub use decks::{
     CompareQuery, ComparedDeck, DeckComparison, DeriveDeck, DerivedDeck, ExportQuery, ExportedDeck, ExportedRate,

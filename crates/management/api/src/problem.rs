@@ -60,6 +60,18 @@ impl Problem {
         Self { line: NonZeroU32::new(line), ..self }
     }
 
+    /// Succeeds if there are no problems.
+    ///
+    /// # Errors
+    /// The first problem, with all others as `more`.
+    pub fn unless_none(problems: impl IntoIterator<Item = Self>) -> Result<(), Self> {
+        let mut all = problems.into_iter().flat_map(|mut problem| {
+            let more = std::mem::take(&mut problem.more);
+            std::iter::once(problem).chain(more)
+        });
+        all.next().map_or(Ok(()), |first| Err(Self { more: all.collect(), ..first }))
+    }
+
     /// Sets a code that is more specific than the one that the status implies.
     #[must_use]
     pub fn code(self, code: Code) -> Self {

@@ -25,6 +25,18 @@ pub(crate) mod ladder;
 pub(crate) mod lists;
 pub(crate) mod logins;
 pub(crate) mod mail;
+
+/// Prints the warnings in the headers of a response, but not again for each page of a list.
+fn print_warnings(response: &ureq::http::Response<ureq::Body>) {
+    static PRINTED: std::sync::Mutex<std::collections::BTreeSet<String>> =
+        std::sync::Mutex::new(std::collections::BTreeSet::new());
+    for warning in response.headers().get_all("x-tandem-warning").iter().filter_map(|value| value.to_str().ok()) {
+        if PRINTED.lock().is_ok_and(|mut printed| printed.insert(warning.to_owned())) {
+            crate::output::remark(&format!("warning: {warning}"));
+        }
+    }
+}
+
 #[cfg(test)]
 pub(crate) mod mock;
 mod moment;
@@ -32,6 +44,7 @@ pub(crate) mod numbers;
 pub(crate) mod operations;
 pub(crate) mod ports;
 pub(crate) mod profiles;
+pub(crate) mod prometheus;
 pub(crate) mod reconcile;
 pub(crate) mod rejections;
 pub(crate) mod report;
@@ -68,6 +81,8 @@ pub struct Client {
     token: Option<String>,
     /// Why `base` may be the wrong node, for the error if nothing answers there.
     doubt: Option<String>,
+    /// The CA certificates that it trusts, as they were read.
+    ca_pem: Option<String>,
     /// Print JSON instead of text.
     pub json: bool,
 }
@@ -96,7 +111,7 @@ impl Client {
             .max_redirects(10)
             .build();
         let base = base.trim_end_matches('/').to_owned();
-        Self { agent: config.into(), base, token: None, doubt: None, json: false }
+        Self { agent: config.into(), base, token: None, doubt: None, ca_pem: None, json: false }
     }
 
     /// A starting node holds requests until it has joined its cluster, which may be never. Says so if that takes long.
@@ -133,7 +148,9 @@ impl Client {
         if let Some(token) = &self.token {
             request = request.header("authorization", format!("Bearer {token}"));
         }
-        self.read(request.call())
+        let response = request.call();
+        response.iter().for_each(print_warnings);
+        self.read(response)
     }
 
     /// Reads a text resource and one response header, which is empty if absent.
@@ -174,10 +191,8 @@ impl Client {
             // For a large body, do not time out before the node does.
             request = request.config().timeout_global(Some(UPLOAD)).build();
         }
-        let response = request.send(text);
-        for warning in response.iter().flat_map(|response| response.headers().get_all("x-tandem-warning")) {
-            crate::output::remark(&format!("warning: {}", warning.to_str().unwrap_or_default()));
-        }
+        let response = bar::while_waiting(|| request.send(text));
+        response.iter().for_each(print_warnings);
         self.read(response)
     }
 

@@ -137,6 +137,14 @@ pub enum Command {
         #[command(flatten)]
         reach: ClientArgs,
     },
+    /// Print a Prometheus configuration for this cluster, with a new token.
+    Prometheus {
+        /// Where to write the CA certificate, the alert rules and their runbooks.
+        #[arg(default_value = "/etc/prometheus")]
+        directory: std::path::PathBuf,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
     /// List recent webhook requests and their results.
     Deliveries {
         #[command(flatten)]
@@ -311,6 +319,7 @@ impl Command {
                 Some(Registrations::Delete { name }) => client::lists::unregister(&reach.client()?, &name),
             },
             Self::Logins { arguments, reach } => client::logins::run(&reach.client()?, &arguments),
+            Self::Prometheus { directory, reach } => client::prometheus::run(&reach.client()?, &directory),
             Self::Tokens { arguments, reach } => client::tokens::run(&reach.client()?, &arguments),
             Self::Deliveries { arguments, reach } => client::deliveries::run(&reach.client()?, &arguments),
             Self::Fraud { arguments, reach } => client::fraud::run(&reach.client()?, &arguments),

@@ -259,7 +259,8 @@ impl Cx {
     /// The country of the national numbers in a form: the one chosen there, or else the portal user's.
     pub(crate) fn country(&self) -> Option<schema::Country> {
         let view = self.view();
-        let own = self.principal().account.as_deref().and_then(|name| view.account(name)?.country());
+        let account = self.principal().account.as_deref().or_else(|| self.value("account"));
+        let own = account.and_then(|name| view.account(name)?.country());
         self.value("country").and_then(|code| code.parse().ok()).or(own)
     }
 

@@ -92,8 +92,8 @@ impl RowForm {
     /// The new row, or the JSON Merge Patch (RFC 7396) of the edited one.
     pub(crate) fn value(&self, cx: &Cx) -> Result<Value, Problem> {
         let posted = cx.form.iter().rev().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-        let (reader, section) =
-            (reader::Reader { country: cx.country(), layout: self.layout(cx), posted }, self.kind.section());
+        let country = cx.country().or_else(|| cx.view().account(self.original["account"].as_str()?)?.country());
+        let (reader, section) = (reader::Reader { country, layout: self.layout(cx), posted }, self.kind.section());
         let mut value = Value::Object(reader.changes(section, &self.original, "")?);
         if self.key.is_none() {
             value = reader::merged(&self.original, value);

@@ -8,7 +8,7 @@ mod qr;
 mod revision;
 
 pub(crate) use field::{
-    Field, action, etag, fieldset, filters, form, has_error, hidden, more, read_destination, suggestions,
+    Field, action, etag, fieldset, filters, form, has_error, hidden, more, read_destination, suggestions, zone_of_city,
 };
 pub(crate) use format::{ago, capitalised, count, duration, grouped, input_time, shortened, simulated, time};
 pub(crate) use labels::{destination, label, words};

@@ -4,17 +4,19 @@
 //! They are computed on the node that takes the request, and never delay the leader's queue. Only a document has all
 //! customers examined. For other changes, the work depends on the changed rows.
 
+use crate::essential_calls::findings;
 use crate::forecast::{self, Forecast, QUICK_LOOKUPS};
-use crate::operations::{dead_routes, failing_diversion};
+
 use api::Problem;
 use ledger::BadPayment;
 use primitives::clock::Wall;
 use raft_store::{EditReply, EditRequest, Handle, IdempotencyKey, LowPriority, give_way};
+use routing::plan::essential::{ChangedRows, Defect, DefectiveCall, new_defects};
 use routing::plan::{Affected, Warning, repriced};
 use routing::{Touched, View};
 use schema::resource::{Audience, Edits, Permits};
 use schema::tables::Term;
-use schema::{Account, Destination, Document, Kind, Name, Row, RowDiff, RowKey, Scope, Tables, Trunk};
+use schema::{Account, Document, Kind, Name, Row, RowDiff, RowKey, Scope, Tables, Trunk};
 use sell_decks::Decimal;
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -120,9 +122,10 @@ pub async fn edit(
 pub(crate) struct Difference<'v> {
     before: &'v View,
     after: &'v Tables,
-    /// The view of `after`. Most edits of DIDs and users do not need it.
+    /// The view of `after`, once it is needed.
     view: OnceCell<Arc<View>>,
     touched: Touched,
+    changed: ChangedRows,
     /// The first rows that are added or changed.
     rows: Document,
     /// The first changed or deleted rows of the tables that concern money.
@@ -137,13 +140,16 @@ impl<'v> Difference<'v> {
     pub(crate) fn between(before: &'v View, after: &'v Tables) -> Self {
         let (mut touched, mut counts, now) = (Touched::default(), BTreeMap::<Kind, usize>::new(), api::now());
         let (mut rows, mut commercial, mut repriced) = (Vec::<Row>::new(), Vec::new(), BTreeMap::<Name, Wall>::new());
+        let mut changed = ChangedRows::default();
         before.tables().steps(after, |step| {
             give_way();
+            let is_added = matches!(step, RowDiff::Added(_));
             let (key, row) = match step {
                 RowDiff::Added(row) | RowDiff::Changed(row) => (row.key(), Some(row)),
                 RowDiff::Gone(key, _) => (key, None),
             };
             touched.add(&key);
+            changed.add(&key, is_added);
             let count = counts.entry(key.kind()).or_default();
             *count += 1;
             if *count <= EXAMINED {
@@ -157,7 +163,7 @@ impl<'v> Difference<'v> {
             }
         });
         let rows = Document::of_rows(rows, BTreeSet::new());
-        Self { before, after, view: OnceCell::new(), touched, rows, commercial, repriced, is_scheduled: false }
+        Self { before, after, view: OnceCell::new(), touched, changed, rows, commercial, repriced, is_scheduled: false }
     }
 
     /// The view after the change. It shares the indexes of untouched tables with the one before.
@@ -189,6 +195,7 @@ impl<'v> Difference<'v> {
         }
         warnings.extend(money.warnings);
         warnings.extend(crate::invoice_advice::warnings(before, after, &self.rows));
+        warnings.extend(self.broken_calls());
         warnings.extend(self.outages());
         warnings.extend(self.lost_caller_ids());
         if !self.is_scheduled {
@@ -214,20 +221,33 @@ impl<'v> Difference<'v> {
                     |old| format!("your incoming calls will still go to {old}; ask your provider to move them");
                 warnings.extend(trunk.stranded_gateways(was).into_iter().map(warning));
             }
-            let Row::Number(did) = row else { continue };
-            for (_, to) in did.destinations() {
-                if let Destination::Number(number) = to
-                    && self.view().forbids_forwarding(did, to, api::now())
-                {
-                    let did = did.number;
-                    warnings.push(format!(
-                        "calls that {did} forwards to {number} will fail: it is blocked or has no price"
-                    ));
-                }
-            }
         }
+        let own =
+            self.new_defects().into_iter().filter(|it| it.account.as_ref() == Some(account) && it.defect.is_failure());
+        // The reason may name the provider's terms, and a destination that is no number another account's row.
+        let discreet = |call: DefectiveCall| DefectiveCall {
+            defect: Defect::Fails("the destination is blocked, has no price or is out of service".to_owned()),
+            to: if call.to.contains(' ') { "another destination".to_owned() } else { call.to },
+            ..call
+        };
+        warnings.extend(findings(&Vec::from_iter(own.map(discreet))).into_iter().map(|finding| finding.what));
         warnings.dedup();
         Advice { warnings, ..Advice::default() }
+    }
+
+    /// The defects that the change gives to essential calls, at once or when its last rates begin.
+    fn new_defects(&self) -> BTreeSet<DefectiveCall> {
+        let now = api::now();
+        let times = [now].into_iter().chain(self.repriced.values().copied().max().filter(|then| *then > now));
+        times
+            .filter(|_| !self.changed.is_empty())
+            .flat_map(|at| new_defects([self.before, self.view()], &self.changed, at))
+            .collect()
+    }
+
+    /// The warnings about essential calls. Blocks.
+    pub(crate) fn broken_calls(&self) -> Vec<String> {
+        findings(&Vec::from_iter(self.new_defects())).into_iter().map(|finding| finding.what).collect()
     }
 
     /// The account of a trunk or user, if that gives it a further plan or deck to call by.
@@ -273,7 +293,7 @@ impl<'v> Difference<'v> {
         warnings.into_iter().map(|warning| warning.text).collect()
     }
 
-    /// The calls that fail because a carrier is newly disabled or suspended, or an account diverted.
+    /// The routes that a newly disabled or suspended carrier leaves without a trunk, and diversions without effect.
     fn outages(&self) -> Vec<String> {
         let (mut warnings, mut has_outage, now) = (Vec::new(), false, api::now());
         self.before.tables().trunks().differences(self.after.trunks(), |_, was, is| {
@@ -284,7 +304,7 @@ impl<'v> Difference<'v> {
             let is_carrier = || self.after.trunks().find(Term::Account(name)).any(|trunk| trunk.egress.is_some());
             has_outage |= !was.suspended && is.suspended && is_carrier();
             if was.divert != is.divert {
-                warnings.extend(failing_diversion(self.view(), name));
+                warnings.extend(idle_diversion(self.view(), name));
             }
         });
         if has_outage {
@@ -358,6 +378,7 @@ fn amounts(account: &Account) -> Vec<(&'static str, Decimal)> {
         ("credit_limit", account.credit_limit),
         ("daily_spend_limit", account.daily_spend_limit),
         ("vendor_credit_limit", account.vendor_credit_limit),
+        ("vendor_balance", account.vendor_balance),
         ("warn_below", account.warn_below),
     ];
     let fees = account.fees.iter().map(|fee| ("fee", Some(fee.amount)));
@@ -378,4 +399,28 @@ fn revoked_tokens(handle: &Handle, after: &Tables) -> Vec<String> {
         Some(format!("token {} is permanently revoked, because account {account} is deleted", token.name))
     };
     stored.after(None).filter(|token| token.is_active(now)).filter_map(line).collect()
+}
+
+/// A warning for each plan with routes whose trunks are all out of service. Blocks, because a plan may have a million
+/// routes.
+pub(crate) fn dead_routes(view: &View) -> Vec<String> {
+    let now = supervise::now().wall;
+    let is_out = |trunk: &Arc<Trunk>| trunk.is_disabled(now) || view.is_suspended(trunk.account.as_ref());
+    let of_plan = |(name, plan): (&schema::Name, &Arc<schema::tables::PlanRows>)| {
+        let mut dead = plan.routes().iter().filter(|(_, openings)| {
+            openings.iter().any(|route| route.trunks.iter().all(|item| view.trunk(&item.trunk).is_some_and(is_out)))
+        });
+        let (first, _) = dead.next()?;
+        let more = Some(dead.count()).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
+        Some(format!("plan {name} has no trunk in service for prefix {first:?}{}", more.unwrap_or_default()))
+    };
+    view.tables().plans().iter().filter_map(of_plan).collect()
+}
+
+/// A warning if a diverted account has no DID to divert.
+pub(crate) fn idle_diversion(view: &View, account: &str) -> Option<String> {
+    let target = view.account(account)?.divert.as_ref()?;
+    let mut owned = view.tables().numbers().find(Term::Account(account));
+    let has_did = owned.any(|row| row.in_service() && schema::Destination::Number(row.number) != *target);
+    (!has_did).then(|| format!("no DID has `account = \"{account}\"`"))
 }

@@ -155,7 +155,12 @@ fn steps(dialled: &str, read: &Read, country: Option<Country>, caller: &str) -> 
 fn answer(view: &View, query: &Query<'_>, identity: &Identity) -> api::Route {
     let revision = view.revision;
     let (planned, candidates) = view.explain_from(identity.caller_id(), query);
-    let candidates = candidates.into_iter().map(candidate).collect();
+    let mut seen = std::collections::BTreeSet::new();
+    let candidates = candidates
+        .into_iter()
+        .filter(|it| seen.insert([it.what.clone(), it.by.clone(), it.why.clone()]))
+        .map(candidate)
+        .collect();
     let account = query.origin.account().map_or("", |account| &**account);
     match planned {
         Ok(plan) => api::Route {

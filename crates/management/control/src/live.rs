@@ -71,6 +71,7 @@ pub struct Control {
     uptime: parking_lot::Mutex<availability::Uptime>,
     /// Notified once per second with the update of the gauges, which spares an idle node a timer.
     second: tokio::sync::Notify,
+    essential_calls: crate::essential_calls::EssentialCalls,
 }
 
 impl Control {
@@ -99,6 +100,7 @@ impl Control {
             local,
             admission: None,
             external_store: OnceLock::new(),
+            essential_calls: Default::default(),
             backup_jobs: parking_lot::Mutex::default(),
             uptime: parking_lot::Mutex::default(),
             second: tokio::sync::Notify::new(),

@@ -116,7 +116,11 @@ impl Comparison<'_> {
         let (caller, called) = (written(&call.caller, parties.has_plus[0]), written(&call.called, parties.has_plus[1]));
         let started = Wall(call.time.0.saturating_sub(if self.file.has_end_times { call.duration_ms } else { 0 }));
         let dialled = Made { trunk: trunk.name.to_string(), caller, called, started, talked_ms: call.duration_ms };
-        let refused = |why: String, prefix| Mismatch { prefix, ..Mismatch::new("refused", why, party_of(&trunk)) };
+        let has_tech_prefix = trunk.ingress.as_ref().is_none_or(|it| call.called.starts_with(&it.tech_prefix));
+        let refused = |why: String, prefix| {
+            let why = if has_tech_prefix { why } else { why + ", or another tech prefix" };
+            Mismatch { prefix, ..Mismatch::new("refused", why, party_of(&trunk)) }
+        };
         let made = crate::simulate::made(self.view, &dialled).ok_or_else(|| refused("invalid number".into(), None))?;
         let at = self.rates_at.unwrap_or(started);
         let attempts = self.replayer.attempts(&made, at, call.line.into());
@@ -156,7 +160,7 @@ impl Comparison<'_> {
             let prefix = &trunk.ingress.as_ref()?.tech_prefix;
             call.called.starts_with(prefix).then_some(prefix.len())
         };
-        let trunks = self.customers.trunks(&parties.account).ok_or_else(|| lacking("unknown"))?;
+        let trunks = self.customers.trunks(&parties.account).map_err(lacking)?;
         trunks.iter().rev().max_by_key(fit).cloned().ok_or_else(|| lacking("no_trunk"))
     }
 
@@ -164,9 +168,8 @@ impl Comparison<'_> {
     fn egress<'t>(&self, attempts: &'t [Attempt], vendor: &Arc<str>) -> (Option<&'t Attempt>, Option<Mismatch>) {
         let Some(first) = attempts.first().filter(|_| !vendor.is_empty()) else { return (attempts.first(), None) };
         let trunks = match self.vendors.trunks(vendor) {
-            None => return (None, Some(Mismatch::new("vendor", "unknown", vendor))),
-            Some([]) => return (None, Some(Mismatch::new("vendor", "no_trunk", vendor))),
-            Some(trunks) => trunks,
+            Err(cause) => return (None, Some(Mismatch::new("vendor", cause, vendor))),
+            Ok(trunks) => trunks,
         };
         let is_theirs =
             |attempt: &Attempt| attempt.target.trunk().is_some_and(|it| trunks.iter().any(|own| own.name == it.name));

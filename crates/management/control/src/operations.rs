@@ -8,15 +8,14 @@ pub use addresses::{customer_addresses, decide_addresses};
 pub use hangup::hangup;
 
 use crate::ControlPlane;
+use crate::advice::{dead_routes, idle_diversion};
 use api::{Operation, Problem, show_time};
 use primitives::clock::Wall;
 use raft_store::{EditRequest, Handle, IdempotencyKey, Signature};
-use routing::{Origin, Query, View};
+use schema::RowKey;
 use schema::resource::{Action, Edit, Edits, Permits};
 use schema::tables::Term;
-use schema::{RowKey, Trunk};
 use serde_json::{Value, json};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a suspension may take to reach all nodes before the account's calls are ended regardless.
@@ -55,7 +54,7 @@ pub async fn suspend(
     // A repetition must not end the calls of an account that was resumed since.
     let is_resumed = view.revision > operation.revision && !view.is_suspended(Some(&account.into()));
     if view.tables().trunks().find(Term::Account(account)).any(|trunk| trunk.egress.is_some()) {
-        operation.warnings = supervise::blocking(move || dead_routes(&view)).await;
+        operation.warnings.extend(supervise::blocking(move || dead_routes(&view)).await);
     }
     if hangup && !is_resumed {
         // A node that lacks the revision could still admit a call after its calls were listed.
@@ -85,7 +84,10 @@ pub async fn disable(tables: &Handle, by: Requester, trunk: &str, until: Option<
     let fields = json!({ "disabled": until.is_none(), "disabled_until": until.map(show_time) });
     let operation = patch(tables, by, RowKey::Trunk(trunk.into()), fields).await?;
     let view = tables.view();
-    Ok(Operation { warnings: supervise::blocking(move || dead_routes(&view)).await, ..operation })
+    Ok(Operation {
+        warnings: [supervise::blocking(move || dead_routes(&view)).await, operation.warnings].concat(),
+        ..operation
+    })
 }
 
 /// Returns a disabled trunk to service.
@@ -102,14 +104,16 @@ pub async fn enable(tables: &Handle, by: Requester, trunk: &str) -> Result<Opera
 /// The account or the destination is unknown, a node runs an older release, or the cluster has no quorum.
 pub async fn divert(tables: &Handle, by: Requester, account: &str, to: Option<&str>) -> Result<Operation, Problem> {
     let is_number = |to: &str| to.starts_with(|sign: char| sign == '+' || sign.is_ascii_digit());
-    let to = to.map(|to| match schema::phone::read(to) {
+    let country = tables.view().account(account).and_then(|row| row.country());
+    let to = to.map(|to| match schema::dialled::typed(to, country) {
         Some(number) => Ok(format!("number:{number}")),
         None if is_number(to) => Err(not_international(to, "to")),
         None => Ok(to.to_owned()),
     });
     let to = to.transpose()?;
     let operation = patch(tables, by, RowKey::Account(account.into()), json!({ "divert": to })).await?;
-    let warnings = to.and_then(|_| failing_diversion(&tables.view(), account)).into_iter().collect();
+    let warnings =
+        to.and_then(|_| idle_diversion(&tables.view(), account)).into_iter().chain(operation.warnings).collect();
     Ok(Operation { warnings, ..operation })
 }
 
@@ -127,8 +131,12 @@ async fn submit(tables: &Handle, by: Requester, edit: Edit) -> Result<Operation,
     let permits = Permits { losses: true, foreign: true, moves: false };
     let edit = Edit { if_match: by.if_match.filter(|tag| tag.trim() != "*").or(edit.if_match), ..edit };
     let edits = Edits { edits: vec![edit], permits, ..Edits::default() };
+    let before = tables.view();
     let reply = tables.edit(EditRequest { edits, dry_run: false, by: by.signature }, by.key).await?;
-    Ok(Operation { revision: reply.revision, changes: reply.lines, ..Operation::default() })
+    let after = tables.view();
+    let warnings =
+        supervise::blocking(move || crate::advice::Difference::between(&before, after.tables()).broken_calls()).await;
+    Ok(Operation { revision: reply.revision, changes: reply.lines, warnings, ..Operation::default() })
 }
 
 /// Waits until every node that responds has a revision.
@@ -137,33 +145,4 @@ async fn spread(plane: &dyn ControlPlane, revision: u64) {
     while plane.nodes().await.is_ok_and(|all| all.nodes.iter().any(is_behind)) {
         tokio::time::sleep(POLL).await;
     }
-}
-
-/// A warning for each plan with routes whose trunks are all out of service. Blocks, because a plan may have a million
-/// routes.
-pub(crate) fn dead_routes(view: &View) -> Vec<String> {
-    let now = supervise::now().wall;
-    let is_out = |trunk: &Arc<Trunk>| trunk.is_disabled(now) || view.is_suspended(trunk.account.as_ref());
-    let of_plan = |(name, plan): (&schema::Name, &Arc<schema::tables::PlanRows>)| {
-        let mut dead = plan.routes().iter().filter(|(_, openings)| {
-            openings.iter().any(|route| route.trunks.iter().all(|item| view.trunk(&item.trunk).is_some_and(is_out)))
-        });
-        let (first, _) = dead.next()?;
-        let more = Some(dead.count()).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
-        Some(format!("plan {name} has no trunk in service for prefix {first:?}{}", more.unwrap_or_default()))
-    };
-    view.tables().plans().iter().filter_map(of_plan).collect()
-}
-
-/// A warning if a carrier's call to one of the account's DIDs would be rejected.
-pub(crate) fn failing_diversion(view: &View, account: &str) -> Option<String> {
-    let (carrier, target) = (Trunk::named(""), view.account(account)?.divert.clone()?);
-    let owned = view.tables().numbers().find(Term::Account(account));
-    let mut numbers = owned.filter(|row| row.in_service()).map(|row| row.number);
-    let Some(number) = numbers.find(|number| schema::Destination::Number(*number) != target) else {
-        return Some(format!("no DID has `account = \"{account}\"`"));
-    };
-    let (origin, called, at) = (Origin::Trunk(&carrier), number.to_string(), supervise::now().wall);
-    let query = Query { origin, called: &called, caller: "", at, seed: 0, explain: false, quality: None };
-    view.plan(&query).err().map(|refusal| format!("calls to {number} are now rejected: {refusal}"))
 }

@@ -8,6 +8,11 @@ use std::sync::Arc;
 
 /// Name, labels and meaning of every counter.
 pub(crate) const COUNTERS: &[(&str, &str, &str)] = &[
+    (
+        "tandem_emergency_calls_total",
+        "result",
+        "Ended emergency calls: `answered`, `cancelled` by the caller, or `failed`",
+    ),
     ("tandem_rtp_packets_total", "", "RTP packets relayed"),
     ("tandem_media_kernel_packets_total", "", "RTP packets relayed by the kernel fast path"),
     ("tandem_rtp_lost_packets_total", "", "RTP packets lost, based on sequence numbers"),
@@ -146,9 +151,14 @@ pub(crate) const COUNTERS: &[(&str, &str, &str)] = &[
 /// Name, labels and meaning of every gauge.
 pub(crate) const GAUGES: &[(&str, &str, &str)] = &[
     (
+        "tandem_essential_calls_broken",
+        "kind",
+        "Essential calls that the tables would refuse: `emergency`, `helpline`, `did` or `destination`",
+    ),
+    (
         "tandem_accounts_unclosed",
         "",
-        "Accounts whose month is due to be closed automatically, but is not; 0 except on the Raft leader",
+        "Accounts whose period is due to be closed automatically, but is not; 0 except on the Raft leader",
     ),
     (
         "tandem_stir_list_due_timestamp_seconds",

@@ -249,6 +249,7 @@ impl CallEffects {
         self.trunks.measure(record);
         self.trunks.observe_route(now.wall, record);
         self.trunks.outages.observe(now.wall, record);
+        self.trunks.emergency_calls.observe(record, || self.trunks.view());
         if let Record::Open(row) = record {
             self.feed.report(|| row.is_final.then(|| Report::Answered(row.clone())));
         }

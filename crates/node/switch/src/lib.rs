@@ -14,6 +14,7 @@ mod data_dir;
 mod destinations;
 mod dispatch;
 mod effects;
+pub mod emergency_calls;
 pub mod error;
 pub mod feed;
 mod forward_invite;

@@ -24,6 +24,7 @@ mod wire;
 
 use crate::clients::Clients;
 use crate::cluster::Cluster;
+use crate::emergency_calls::EmergencyCalls;
 use crate::hops::{self, Hops};
 use crate::replication::store::Store;
 use crate::supervise::ActorHandle;
@@ -114,6 +115,8 @@ pub struct Trunks {
     pub customers: Customers,
     /// The outages that this node has observed.
     pub outages: Outages,
+    /// The results of its emergency calls.
+    pub emergency_calls: EmergencyCalls,
 }
 
 /// The status of a trunk, for listings.
@@ -174,6 +177,7 @@ impl Trunks {
             last_report: measuring::LastReport::default(),
             customers: Customers::default(),
             outages: Outages::default(),
+            emergency_calls: EmergencyCalls::default(),
         }
     }
 

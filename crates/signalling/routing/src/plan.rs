@@ -1,6 +1,7 @@
 //! Route selection: turns a called number into an ordered list of attempts, with the reason for each.
 
 mod advice;
+pub mod essential;
 mod fallback;
 mod forwarders;
 mod gate;

@@ -5,23 +5,18 @@
 //! `112`, `*21` or a user name, is left unchanged.
 
 mod context;
-mod dialled;
 mod porting;
 mod written;
 
 pub use context::{called_in_context, in_context};
-pub use dialled::{Read, Unread};
+pub use schema::dialled::{MAX_INTERNATIONAL, MIN_INTERNATIONAL, Read, Unread};
+
 pub use porting::with_porting_prefix;
+use schema::dialled;
 
 use routing::{Origin, View};
 use schema::{Emergency, Notation, Ported};
 use std::borrow::Cow;
-
-/// The fewest digits of an international number without `+` or `00`. Anything shorter is a short code or an emergency
-/// number.
-pub const MIN_INTERNATIONAL: usize = 7;
-/// Most digits of an international number (E.164 §6.2.1).
-pub const MAX_INTERNATIONAL: usize = 15;
 
 /// Whether the dialled string begins with the trunk's tech prefix.
 #[must_use]

@@ -107,13 +107,14 @@ fn is_total(schema: &Schema, cells: &Cells<'_>) -> bool {
     let is_figure = |text: &str| !text.contains(char::is_alphabetic) && !text.starts_with('+');
     let mut texts = cells.record.written().filter(|text| !is_figure(text));
     let Some(label) = texts.next() else { return false };
-    let is_label = || {
-        let mut rest =
-            words(label).filter(|word| !COUNTED.contains(&&**word) && word.parse::<u64>().is_err()).peekable();
-        rest.peek().is_some() && rest.all(|word| TOTALS.contains(&&*word))
-    };
     let key = schema.columns.iter().position(|column| column.needed).map_or("", |at| cells.text(at));
-    (key.is_empty() || texts.next().is_none()) && is_label()
+    (key.is_empty() || texts.next().is_none()) && is_total_label(label)
+}
+
+/// Whether a cell labels a line of sums.
+pub(crate) fn is_total_label(label: &str) -> bool {
+    let mut rest = words(label).filter(|word| !COUNTED.contains(&&**word) && word.parse::<u64>().is_err()).peekable();
+    rest.peek().is_some() && rest.all(|word| TOTALS.contains(&&*word))
 }
 
 /// Whether text has at least seven digits outside dates and times, as `202-555-0101 (IRS)` has.

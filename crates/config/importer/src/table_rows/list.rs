@@ -48,6 +48,7 @@ impl WrittenRows {
     /// # Errors
     /// Returns up to a hundred invalid rows, each with its line.
     pub fn resolve(mut self, tables: &Tables, permits: Permits) -> Result<RowList, Vec<Error>> {
+        self.check_new_accounts(tables)?;
         let mut rows = Vec::from_iter(&self.rows);
         rows.sort_by_key(|(_, row)| row.line);
         let edits = rows.iter().map(|(key, row)| self.edit(tables, key, row)).collect();
@@ -63,8 +64,12 @@ impl WrittenRows {
                 .first()
                 .and_then(|first| first.edit.filter(|_| refusals.iter().all(|it| it.edit == first.edit)));
             errors.extend(refusals.into_iter().take(MAX_ERRORS).map(|refusal| {
-                let (row, line) =
-                    refusal.edit.map_or((refusal.row, 1), |at| (Some(rows[at].0.to_string()), rows[at].1.line));
+                // A conflict may be reported for the row that was there first.
+                let named = || rows.iter().position(|(key, _)| refusal.what.contains(&format!("`{}`", key.id())));
+                let (row, line) = refusal
+                    .edit
+                    .or_else(named)
+                    .map_or((refusal.row, 1), |at| (Some(rows[at].0.to_string()), rows[at].1.line));
                 let parts = Vec::from_iter([row, refusal.field, Some(refusal.what)].into_iter().flatten());
                 self.error(line, parts.join(": "), refusal.hint)
             }));
@@ -80,6 +85,25 @@ impl WrittenRows {
         let (rows, changed) = (self.rows.len(), put.saturating_sub(added));
         let summary = Summary { rows, added, changed, same: rows.saturating_sub(put), ..Summary::default() };
         Ok(RowList { change: edited.change, after: edited.after, summary, report: self.report })
+    }
+
+    /// Refuses to make an account of a line of sums, or of a misspelt name in a list of balances.
+    fn check_new_accounts(&self, tables: &Tables) -> Result<(), Vec<Error>> {
+        let new = self.rows.iter().filter(|(key, _)| self.kind == Kind::Account && tables.get(key).is_none());
+        let errors = Vec::from_iter(
+            new.filter_map(|(key, row)| {
+                let (what, hint) = if crate::sheet::is_total_label(&key.id()) {
+                    ("looks like a line of sums", "remove the line, or create that account by hand first")
+                } else if row.fields["currency"].is_null() {
+                    ("does not exist", "correct the name, or give a `currency` to create it")
+                } else {
+                    return None;
+                };
+                Some(self.error(row.line, format!("{key} {what}"), hint.into()))
+            })
+            .take(MAX_ERRORS),
+        );
+        if errors.is_empty() { Ok(()) } else { Err(errors) }
     }
 
     fn error(&self, line: u32, what: String, hint: String) -> Error {
@@ -135,8 +159,9 @@ impl WrittenRows {
             }
         }
         errors.truncate(MAX_ERRORS);
-        let totals =
-            totals.into_iter().map(|((who, currency), total)| format!("opening balances: {who} {total} {currency}"));
+        let totals = totals.into_iter().map(|((who, currency), total)| {
+            format!("opening balances: {who} {total:.0$} {currency}", total.scale().max(2) as usize)
+        });
         if errors.is_empty() { Ok(totals.collect()) } else { Err(errors) }
     }
 }
@@ -146,6 +171,22 @@ impl RowList {
     #[must_use]
     pub const fn as_change(&self) -> &Change {
         &self.change
+    }
+
+    /// The first lines of the change, as [`Change::first_lines`] limits them. A new row has its values, but no secret.
+    #[must_use]
+    pub fn first_lines(&self, before: &Tables, most: usize, bytes: usize) -> Vec<String> {
+        let mut lines = self.change.first_lines(before, most, bytes);
+        for (line, row) in lines
+            .iter_mut()
+            .skip(self.change.delete.len())
+            .zip(&self.change.put)
+            .filter(|(line, _)| line.starts_with('+'))
+        {
+            let values = row.public_fields(&|key| !matches!(key, "name" | "prefix")).to_string().replace('"', "");
+            *line += &format!(" {}", crate::file_errors::excerpt(&values, bytes / most.max(1)));
+        }
+        lines
     }
 }
 

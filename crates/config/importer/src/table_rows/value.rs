@@ -12,7 +12,11 @@ use serde_json::{Value, json};
 
 /// Whether a cell leaves its key as it is.
 pub(super) fn is_empty(column: &Column, text: &str) -> bool {
-    text.is_empty() || is_nothing(text) && !column.value.keywords.contains(&&*text.to_lowercase())
+    // In place of an amount, a dash may be zero or no limit.
+    text.is_empty()
+        || is_nothing(text)
+            && column.value.format != Some("decimal")
+            && !column.value.keywords.contains(&&*text.to_lowercase())
 }
 
 /// The notation of one file.
@@ -20,8 +24,11 @@ pub(super) fn is_empty(column: &Column, text: &str) -> bool {
 pub(super) struct CellReader {
     dates: Option<DateOrder>,
     decimal: Option<DecimalSign>,
-    /// The first amount such as `1.250`, and whether another one has shown that the point marks decimals.
-    grouped: Option<String>,
+    /// The first amount such as `1.250`, with its line.
+    grouped: Option<(u32, String)>,
+    /// The line that is being read.
+    pub(super) line: u32,
+    /// Whether another amount has shown that the point marks decimals.
     has_decimal_point: bool,
     /// The currencies that the amounts of the current line name.
     pub(super) currencies: Vec<&'static str>,
@@ -32,8 +39,8 @@ impl CellReader {
         Self { dates: profile.dates, decimal: profile.decimal, ..Self::default() }
     }
 
-    pub(super) fn ambiguous_amount(&self) -> Option<&str> {
-        self.grouped.as_deref().filter(|_| self.decimal.is_none() && !self.has_decimal_point)
+    pub(super) fn ambiguous_amount(&self) -> Option<&(u32, String)> {
+        self.grouped.as_ref().filter(|_| self.decimal.is_none() && !self.has_decimal_point)
     }
 
     pub(super) fn read(&mut self, column: &Column, header: &str, text: &str) -> Read<Value> {
@@ -102,7 +109,7 @@ impl CellReader {
             return problem(format!("{text:?} is not an amount"), "write a number, or leave the cell empty");
         };
         if may_part_thousands(digits.trim_matches(|sign: char| !sign.is_ascii_digit()), Some(DecimalSign::Comma)) {
-            self.grouped.get_or_insert_with(|| text.to_owned());
+            self.grouped.get_or_insert_with(|| (self.line, text.to_owned()));
         } else {
             self.has_decimal_point |= digits.rfind('.') > digits.rfind(',');
         }

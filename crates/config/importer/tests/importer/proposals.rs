@@ -67,7 +67,7 @@ fn the_proposed_mapping_is_complete_but_never_applied_unasked() {
         ("Digits to dial,Rate\n51,1\n8816,4\n", "51 1 0 1/1; 8816 4 0 1/1"),
         ("Code,Rate,Grace Period\n51,1,3\n", "51 1 0 1/1 3"),
         ("code,duration,increment,rate\n51,30,6,1\n", "51 1 0 30/6"),
-        ("Code,Rate,Date\n51,1,03/02/2027\n", "51 1 0 1/1 2027-02-03"),
+        ("Code,Rate,Date\n51,1,13/02/2027\n", "51 1 0 1/1 2027-02-13"),
         ("ACD must be above 60 seconds\nCode,LATA,Rate\n617555,128,1\n", "1617555 1 0 1/1"),
     ] {
         import(text, &[]).expect_err(text);
@@ -90,6 +90,8 @@ fn no_proposal_decides_about_an_amount() {
         "Code,Rate\n51,1\n51,2\n",
         "Code,Rate,From\n51,1,05/06/2027\n",
         "Code,Rate,From\n51,1,01/02/2027\n",
+        "Code,Rate,From\n51,1,03/02/2027\n",
+        "Code,Rate,Op\n51,1,A\n52,1,R\n",
         "Rates in cents\nCode,Rate\n51,2\n",
         "Prices in thousandths\nCode,Rate\n51,2\n",
         "Mobile calls are billed 60/60\nCode,Rate\n51,2\n",

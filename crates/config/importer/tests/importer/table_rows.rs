@@ -9,7 +9,7 @@ const FILES: [&str; 5] = [
     "Deck,Currency\nsell,usd\n",
     "name,order\naz,Cost\n",
     "Account;Currency;Sell deck;Opening balance;Vendor balance;Billing period;Company;First day;Suspended\n\
-     acme;USD;sell;(1.234,50);;Twice monthly;Acme, Inc.;15.01.2027;no\nalpha;USD;;n/a;-$35,60;;;;\n",
+     acme;USD;sell;(1.234,50);;Twice monthly;Acme, Inc.;15.01.2027;no\nalpha;USD;n/a;;-$35,60;;;;\n",
     "Trunk,Account,Source IP,Gateway,Transport\nacme,acme,192.0.2.1 192.0.2.2,,\nacme,,192.0.2.3,,\n\
      a,alpha,,192.0.2.4,TCP\nb,alpha,,192.0.2.5,\n",
     "Plan,Prefix,Trunk,Priority\naz,\"44, 233\",a,2\naz,233,b,1\naz,*,b a,\n",
@@ -69,8 +69,10 @@ fn doubts_and_mistakes_are_named_with_their_line() {
         ("name;balance\nalpha;1.250\n", "may separate thousands"),
         ("name;channels\nalpha;1.000\n", "is not a whole number"),
         ("name,channels\nalpha,1\nalpha,2\n", "f.csv:3: account alpha is also on line 2, with another `channels`"),
-        ("name,sell_deck\nbolt,sell\nacme,gold\n", "f.csv:2: account bolt"),
-        ("name,sell_deck\nbolt,sell\nacme,gold\n", "f.csv:3: account acme"),
+        ("name,balance\nalpha,-\n", "is not an amount"),
+        ("name,currency,balance\nTotal,USD,-5\n", "looks like a line of sums"),
+        ("name,balance\nalpah,-5\n", "f.csv:2: account alpah does not exist"),
+        ("name,billing\nalpha,never\nacme,later\n", "f.csv:3: account acme"),
     ] {
         let errors = read(&tables_of(TOML), Kind::Account, file).map(drop).expect_err(file);
         assert!(errors.contains(error), "{errors}");

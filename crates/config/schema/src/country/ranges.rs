@@ -109,6 +109,21 @@ impl Country {
         NAMES[usize::from(self.0)]
     }
 
+    /// The country's crisis and medical helplines, which callers reach free of charge.
+    pub fn helplines(self) -> impl Iterator<Item = &'static str> {
+        let numbers = match self.as_str() {
+            "US" | "CA" => "988",
+            "DE" => "116000 116111 116117 116123",
+            "AT" => "116000 116123",
+            "GB" => "111 116000 116123",
+            "IE" => "116000 116123",
+            "FR" => "3114 116000",
+            "BE" | "DK" | "ES" | "FI" | "IT" | "NL" | "PL" | "PT" | "SE" => "116000",
+            _ => "",
+        };
+        numbers.split_whitespace()
+    }
+
     /// The country's emergency numbers.
     pub fn emergency_numbers(self) -> impl Iterator<Item = &'static str> {
         static NUMBERS: LazyLock<Vec<&str>> = LazyLock::new(|| by_country("emergency"));

@@ -135,8 +135,8 @@ table! {
         /// Billing mode. Calls of a prepaid account end when its [balance](../billing/accounts.md#credit-control) runs
         /// out.
         billing: Billing = keyword().or(Billing::Postpaid).always_exported(),
-        /// Opening balance of a prepaid account. It is posted once; applying the same or a different value later has no
-        /// effect. Use [payments](../billing/accounts.md#payments) to change the balance.
+        /// The opening balance, negative for a debt. It is posted once, so a later value has no effect.
+        /// Use [payments](../billing/accounts.md#payments) to change the balance.
         balance: Option<Decimal> = SIGNED_AMOUNT.optional(),
         /// Maximum spend per calendar day in the account's `timezone`.
         daily_spend_limit: Option<Decimal> = AMOUNT.optional(),
@@ -163,13 +163,6 @@ table! {
         /// its trunks. Set `"0"` for a prepaid carrier.
         #[serde(default)]
         vendor_credit_limit: Option<Decimal> = AMOUNT.optional().since(10).provider_only(),
-        /// The opening balance as a vendor: negative if you owe it. It is posted once.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        vendor_balance: Option<Decimal> = SIGNED_AMOUNT.optional().since(21).provider_only(),
-        /// The period that is [closed automatically](../billing/invoices.md#close-periods-automatically), with an
-        /// invoice and a vendor statement.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        billing_period: Option<BillingPeriod> = keyword().optional().since(21),
         /// Routing plan for the account's SIP users and for calls forwarded by its DIDs.
         plan: Option<Name> = name_of("plan").optional().provider_only(),
         /// Maximum concurrent calls across all the account's trunks and users, cluster-wide. A call that the account
@@ -264,6 +257,13 @@ table! {
         /// Further SIP headers that pass in the account's calls with a `carrier`, such as `["X-Campaign"]`.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         pass_headers: Vec<Name> = NAME.set().at_most(32, "pass fewer headers").since(21).provider_only(),
+        /// The opening balance as a vendor: negative if you owe it. It is posted once.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        vendor_balance: Option<Decimal> = SIGNED_AMOUNT.optional().since(21).provider_only(),
+        /// The period that is [closed automatically](../billing/invoices.md#close-periods-automatically), with an
+        /// invoice and a vendor statement.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        billing_period: Option<BillingPeriod> = keyword().optional().since(21),
     }
 }
 
@@ -321,11 +321,12 @@ impl Account {
 }
 
 fn check(row: &Account, fields: &Fields<'_, '_>) {
-    if row.balance.is_some() && row.billing != Billing::Prepaid {
+    // Without `billing`, a balance that was meant as a limit would limit nothing.
+    if row.balance.is_some_and(|balance| balance >= Decimal::ZERO) && !fields.has("billing") {
         fields.wrong(
             "balance",
-            "`balance` is for prepaid accounts",
-            "write `billing = \"prepaid\"`, or remove `balance`",
+            "`balance` limits the calls of prepaid accounts only",
+            "write `billing = \"prepaid\"` or `billing = \"postpaid\"`",
         );
     }
     if row.credit_limit.is_some() && row.billing != Billing::Postpaid {

@@ -409,7 +409,7 @@ fn did_destination() -> Field<Destination> {
 pub(super) fn destination(value: &Value<'_>) -> Read<Destination> {
     let text = text(value)?;
     let bare: String = text.split_whitespace().collect();
-    if let Some(number) = bare.strip_prefix("number:").and_then(crate::phone::read) {
+    if let Some(number) = bare.strip_prefix("number:").and_then(crate::phone::read).map(crate::phone::normalised) {
         return Ok(Destination::Number(number));
     }
     match bare.parse() {

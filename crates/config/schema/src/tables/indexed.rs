@@ -18,6 +18,8 @@ pub enum Term<'r> {
     ExternalId(&'r str),
     /// The row has this destination or fallback.
     LeadsTo(&'r Destination),
+    /// A DID of this account, or with an empty name of none, that forwards calls to a number or a plan.
+    Forwards(&'r str),
     /// The user or trunk presents this caller ID.
     Caller(E164),
     /// The row's emergency calls present this number.
@@ -179,8 +181,10 @@ impl Indexed for User {
 impl Indexed for Number {
     fn terms(&self) -> impl Iterator<Item = Term<'_>> {
         let destinations = self.destinations().map(|(_, to)| Term::LeadsTo(to));
+        let forwards = self.destinations().any(|(_, to)| matches!(to, Destination::Number(_) | Destination::Plan(_)));
         common(self.account.as_deref(), self.external_id.as_deref())
             .chain(destinations)
+            .chain(forwards.then(|| Term::Forwards(self.account.as_deref().unwrap_or_default())))
             .chain(self.open_length.then_some(Term::OpenLength))
             .chain([Term::Status(self.status)])
             .chain(self.label.as_deref().map(Term::Label))

@@ -36,7 +36,7 @@ pub struct ClientArgs {
     token: Option<String>,
     /// CA certificate (PEM) for an https:// node. By default the system's CAs are trusted.
     #[arg(long, env = "TANDEM_CA", value_name = "FILE", global = true, value_parser = authorities)]
-    ca: Option<Authorities>,
+    ca: Option<CaFile>,
     /// Print JSON.
     #[arg(long, global = true)]
     pub(crate) json: bool,
@@ -54,7 +54,7 @@ impl ClientArgs {
     /// Like [`Self::client`], for a full-screen view, which a message would disturb.
     pub(crate) fn quiet_client(&self) -> anyhow::Result<Client> {
         let named = std::env::var_os("TANDEM_CLIENT_CONFIG").map(PathBuf::from);
-        let direct = |node| Client::new(node, self.ca.as_ref(), self.token.as_deref(), self.json);
+        let direct = |node| self.client_of(node, None, None);
         if let Some(node) = &self.node {
             return Ok(direct(node));
         }
@@ -82,10 +82,29 @@ impl ClientArgs {
             format!("line {line}: {}; write `node`, `token` and `ca` as quoted strings", error.message())
         })?;
         let ca = ca.map(|ca| authorities(&ca).map_err(|what| format!("ca = {ca:?}: {what}"))).transpose()?;
-        Ok(Client::new(&node, self.ca.as_ref().or(ca.as_ref()), self.token.as_deref().or(token.as_deref()), self.json))
+        Ok(self.client_of(&node, ca.as_ref(), token.as_deref()))
+    }
+
+    /// A client whose CA and token are those of the options, or else these.
+    fn client_of(&self, node: &str, ca: Option<&CaFile>, token: Option<&str>) -> Client {
+        let ca = self.ca.as_ref().or(ca);
+        let client = Client::new(node, ca.map(|it| &it.authorities), self.token.as_deref().or(token), self.json);
+        Client { ca_pem: ca.map(|it| it.pem.clone()), ..client }
     }
 }
 
-fn authorities(path: &str) -> Result<Authorities, String> {
-    Authorities::from_pem(&std::fs::read(path).map_err(|error| why(&error))?)
+/// A file of CA certificates.
+#[derive(Clone)]
+struct CaFile {
+    authorities: Authorities,
+    pem: String,
+}
+
+fn authorities(path: &str) -> Result<CaFile, String> {
+    let bytes = std::fs::read(path).map_err(|error| why(&error))?;
+    // Any private key in the file is left out.
+    let text = String::from_utf8_lossy(&bytes);
+    let certificates = text.split("-----BEGIN ").filter(|block| block.starts_with("CERTIFICATE-"));
+    let pem = certificates.flat_map(|block| ["-----BEGIN ", block]).collect();
+    Ok(CaFile { authorities: Authorities::from_pem(&bytes)?, pem })
 }

@@ -2,10 +2,13 @@
 //! error, so that standard output can be piped.
 
 use std::io::{IsTerminal as _, Write as _};
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 /// The bar's width in characters.
 const WIDTH: usize = 30;
+/// The wait before a request without a progress bar shows its elapsed time, and between updates.
+const WAITING_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between progress lines without a terminal. Each new stage also prints one.
 const LINES: Duration = Duration::from_secs(5);
 
@@ -53,6 +56,28 @@ impl Bar {
             write("\r\x1b[2K");
         }
     }
+}
+
+/// Runs a request that may take long, and meanwhile shows the elapsed time on a terminal.
+pub(super) fn while_waiting<T>(request: impl FnOnce() -> T) -> T {
+    if !std::io::stderr().is_terminal() {
+        return request();
+    }
+    let (began, (running, ended)) = (Instant::now(), mpsc::channel::<()>());
+    std::thread::scope(|scope| {
+        scope.spawn(move || {
+            let mut is_shown = false;
+            while ended.recv_timeout(WAITING_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
+                write(&format!("\r\x1b[2Kthe node is working, {} s", began.elapsed().as_secs()));
+                is_shown = true;
+            }
+            if is_shown {
+                write("\r\x1b[2K");
+            }
+        });
+        let _running = running;
+        request()
+    })
 }
 
 /// Writes to standard error, ignoring failures.

@@ -101,7 +101,7 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     let name = arguments.file.display().to_string();
     let file = std::fs::File::open(&arguments.file).with_context(|| format!("cannot read {name}"))?;
     anyhow::ensure!(!arguments.file.is_dir(), "{name} is a directory; name one file");
-    let answer = client.upload(&path(arguments, &name), "text/csv", file)?;
+    let answer = super::bar::while_waiting(|| client.upload(&path(arguments, &name), "text/csv", file))?;
     if arguments.simulate {
         return print_simulation(client, arguments.csv, serde_json::from_value(answer)?);
     }

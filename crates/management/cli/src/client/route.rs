@@ -84,6 +84,7 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
         ));
     }
     let attempts = answer.get("attempts").and_then(Value::as_array).cloned().unwrap_or_default();
+    let mut shown = Vec::new();
     for (index, attempt) in attempts.iter().enumerate() {
         let part = |name: &str| text_table::cell(attempt.get(name));
         print_line(&format!(
@@ -97,6 +98,10 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
             part("prefix")
         ));
         for charge in attempt.get("charges").and_then(Value::as_array).into_iter().flatten() {
+            if shown.contains(&charge) {
+                continue;
+            }
+            shown.push(charge);
             print_line(&charge_line(charge));
             super::tables::texts(charge, "reasons").iter().for_each(|reason| print_line(&format!("      {reason}")));
         }

@@ -52,7 +52,7 @@ impl AccountPeriod {
 
 /// Prints a resource as JSON if that is asked for, or else with `print`.
 fn show<T: DeserializeOwned>(client: &Client, path: &str, print: impl FnOnce(T)) -> anyhow::Result<ExitCode> {
-    let answer = client.get(path)?;
+    let answer = super::bar::while_waiting(|| client.get(path))?;
     if client.json {
         print_line(&answer.to_string());
     } else {
@@ -131,6 +131,9 @@ fn print_vendor(VendorStatement { balance, closed, late, cost, difference, desti
     }
     let (account, currency) = (&balance.account, &balance.currency);
     print_line(&format!("{account} should invoice {cost} {currency} for {} minutes", minutes(balance.billed_seconds)));
+    if cost != balance.calls.trim_start_matches('-') {
+        print_line("that includes all re-ratings of these days, also those posted in a later period");
+    }
     let Some(difference) = difference else { return };
     let (amount, direction) = difference.strip_prefix('-').map_or((&**difference, "higher"), |less| (less, "lower"));
     print_line(&match is_zero(amount) {
@@ -155,6 +158,9 @@ pub(crate) fn netting(client: &Client, subject: &AccountPeriod) -> anyhow::Resul
                 ("Partner owes at the end", None, &netting.closing),
             ],
         );
+        if netting.awaits_invoice {
+            remark("warning: the period is not invoiced yet, so its tax and rounding are missing");
+        }
         let (name, currency, offset) = (&subject.name, &netting.customer.currency, &netting.offset);
         print_line(&match netting.closing.strip_prefix('-') {
             Some(debt) => format!("after an offset of {offset}, you owe {name} {debt} {currency}"),

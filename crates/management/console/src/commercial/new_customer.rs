@@ -139,9 +139,8 @@ fn tax(cx: &Cx, seller: Option<&Invoicing>) -> Result<Value, Problem> {
 
 fn account(cx: &Cx, name: &str) -> Result<Value, Problem> {
     let (view, billing, country) = (cx.view(), cx.required("billing")?, cx.required("country")?);
-    if billing != "prepaid" && cx.value("limit").is_none() {
-        return Err(Problem::new(422, "a postpaid account needs a credit limit").field("limit"));
-    }
+    let lacks_limit = billing != "prepaid" && cx.value("limit").is_none();
+
     let deck = Some(cx.required("sell_deck")?).filter(|deck| *deck != FREE);
     let seller = cx.value("seller").and_then(|name| view.account(name));
     let currency = match cx.value("currency") {
@@ -151,7 +150,18 @@ fn account(cx: &Cx, name: &str) -> Result<Value, Problem> {
     let currency: schema::Currency = currency.ok_or_else(|| {
         Problem::new(422, "the account needs a currency").field("currency").hint("write three letters, such as EUR")
     })?;
-    let limit = amount(cx, "limit", "limit or balance", currency)?;
+    let limit = match lacks_limit {
+        true => Err(Problem::new(422, "a postpaid account needs a credit limit").field("limit")),
+        false => amount(cx, "limit", "limit or balance", currency),
+    };
+    let (daily, channels) = (amount(cx, "daily_spend_limit", "daily limit", currency), cx.parsed::<u32>("channels"));
+    let tax = tax(cx, seller.and_then(|it| it.invoice.as_deref()));
+    Problem::unless_none(
+        [limit.as_ref().err(), daily.as_ref().err(), channels.as_ref().err(), tax.as_ref().err()]
+            .into_iter()
+            .flatten()
+            .cloned(),
+    )?;
     let rights = json!({
         "phones": PHONES, "recordings": true, "call_flows": true, "allowed_countries": true,
         "notifications": true, "api_keys": true, "colleagues": true,
@@ -162,20 +172,20 @@ fn account(cx: &Cx, name: &str) -> Result<Value, Problem> {
         "address": cx.lines("invoice.address"),
         "country": country,
         "tax_id": cx.value("invoice.tax_id"),
-        "tax": tax(cx, seller.and_then(|it| it.invoice.as_deref()))?,
+        "tax": tax?,
     });
     Ok(json!({
         "name": name,
         "currency": currency,
         "kind": cx.value("kind").filter(|_| cx.supports_account_kinds()),
         "billing": billing,
-        (if billing == "prepaid" { "balance" } else { "credit_limit" }): limit,
-        "daily_spend_limit": amount(cx, "daily_spend_limit", "daily limit", currency)?,
-        "channels": cx.parsed::<u32>("channels")?,
+        (if billing == "prepaid" { "balance" } else { "credit_limit" }): limit?,
+        "daily_spend_limit": daily?,
+        "channels": channels?,
         "sell_deck": deck,
         "plan": cx.value("plan"),
         "numbering": { "country": country },
-        "timezone": cx.value("timezone"),
+        "timezone": cx.value("timezone").map(ui::zone_of_city),
         "email": cx.lines("email"),
         "invoice": invoice,
         "self_service": cx.value("self_service").and(Some(rights)),
@@ -195,6 +205,16 @@ fn address(cx: &Cx) -> Result<Option<SocketAddr>, Problem> {
 }
 
 pub(super) async fn create(cx: Cx) -> Reply {
+    let name = cx.required("name").and_then(|name| match schema::is_name(name) {
+        true => Ok(name),
+        false => Err(Problem::new(422, format!("`{name}` is not a valid name"))
+            .field("name")
+            .hint("use letters, digits, dots and dashes")),
+    });
+    let zone = cx.value("timezone").filter(|zone| jiff::tz::TimeZone::get(ui::zone_of_city(zone)).is_err());
+    let zone = zone.map(|zone| Problem::new(422, format!("`{zone}` is not a known time zone")).field("timezone"));
+    let problems = [name.err(), zone, account(&cx, "").err(), address(&cx).err(), cx.phone_number("number").err()];
+    Problem::unless_none(problems.into_iter().flatten())?;
     let (name, address, is_phone) = (cx.required("name")?, address(&cx)?, cx.value("device") == Some("phone"));
     let number = cx.phone_number("number")?.map(|number| number.to_string());
     let password = if address.is_none() { Some(cx.required("password")?) } else { None };

@@ -55,7 +55,15 @@ pub(super) fn numbers_field(cx: &Cx) -> Field<'_> {
 /// The entries of the [`numbers_field`].
 pub(super) fn entries(cx: &Cx) -> Vec<String> {
     let entries = cx.value("numbers").unwrap_or_default().split(['\n', '\t', ',', ';']).map(str::trim);
-    entries.filter(|entry| !entry.is_empty()).map(str::to_owned).collect()
+    let country = cx.country();
+    let international = |text: &str| {
+        let national = schema::dialled::typed(text, country).filter(|_| !text.starts_with('+'));
+        national.map_or_else(|| text.to_owned(), |number| number.to_string())
+    };
+    entries
+        .filter(|entry| !entry.is_empty())
+        .map(|entry| Vec::from_iter(entry.split("..").map(international)).join(".."))
+        .collect()
 }
 
 fn requested(cx: &Cx) -> Result<&'static Task, Problem> {

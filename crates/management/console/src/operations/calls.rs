@@ -41,19 +41,6 @@ fn without_trunk_prefix(number: &str) -> String {
     if number.contains("(0") { schema::phone::without_separators(number) } else { number.to_owned() }
 }
 
-/// A notice for each account or trunk in the form that does not exist. The search still runs, since a deleted one may
-/// have CDRs.
-fn unknown_parties(cx: &Cx) -> Markup {
-    let view = cx.view();
-    let account = cx.value("account").filter(|name| view.account(name).is_none()).map(|name| ("account", name));
-    let trunk = cx.value("trunk").filter(|name| view.trunk(name).is_none()).map(|name| ("trunk", name));
-    html! {
-        @for (kind, name) in account.into_iter().chain(trunk) {
-            (ui::notice(Tone::Warn, format!("There is no {kind} named {name}. Names are case-sensitive.")))
-        }
-    }
-}
-
 fn query(cx: &Cx) -> Result<CdrSearch, Problem> {
     let text = |name: &str| cx.value(name).map(str::to_owned);
     let (mut number, mut call_id, mut prefix) = (None, None, text("prefix"));
@@ -111,7 +98,6 @@ fn search_form(cx: &Cx) -> Markup {
     };
     html! {
         (ui::filters(cx, "Find calls", fields))
-        (unknown_parties(cx))
         @if further().next().is_some() {
             p.chips {
                 @for (name, label, value) in further() {

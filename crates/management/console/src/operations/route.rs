@@ -75,7 +75,7 @@ fn result(cx: &Cx, route: &Route) -> Markup {
             @if !route.candidates.is_empty() || !route.attempts.is_empty() {
                 (ui::card("Routes, in order", html! {
                     ol.decisions {
-                        @for attempt in &route.attempts { li { (tried(cx, route, attempt)) } }
+                        @for index in 0..route.attempts.len() { li { (tried(cx, route, index)) } }
                         @for Candidate { what, by, why, .. } in skipped {
                             li.skipped {
                                 div { strong { (ui::capitalised(what)) } (ui::badge(Tone::Neutral, "Skipped")) }
@@ -120,7 +120,9 @@ fn first_choice(first: &Attempt) -> Markup {
     })
 }
 
-fn tried(cx: &Cx, route: &Route, attempt: &Attempt) -> Markup {
+fn tried(cx: &Cx, route: &Route, index: usize) -> Markup {
+    let (earlier, attempt) = (&route.attempts[..index], &route.attempts[index]);
+    let charges = attempt.charges.iter().filter(|charge| !earlier.iter().any(|it| it.charges.contains(charge)));
     let candidate = candidate(route, attempt);
     html! {
         div {
@@ -132,7 +134,7 @@ fn tried(cx: &Cx, route: &Route, attempt: &Attempt) -> Markup {
             "Sent as " span.mono { (attempt.called_out.as_ref().unwrap_or(&attempt.called)) }
             @if let Some(caller) = &attempt.caller_out { " from " span.mono { (caller) } }
         }
-        @for Charge { role, account, deck, prefix, rate, currency, connect_fee, reasons, .. } in &attempt.charges {
+        @for Charge { role, account, deck, prefix, rate, currency, connect_fee, reasons, .. } in charges {
             p {
                 (account.as_deref().unwrap_or("The carrier"))
                 (if role.ends_with("vendor") { " charges " } else { " pays " })

@@ -80,18 +80,21 @@ impl Reader<'_> {
         original: &Value,
         path: &str,
     ) -> Result<Map<String, Value>, Problem> {
-        let mut changes = Map::new();
+        let (mut changes, mut problems) = (Map::new(), Vec::new());
         for column in &section.columns {
             let (name, old) = (format!("{path}{}", column.key), &original[column.key]);
             let change = match column.nested() {
-                _ if !self.layout.has(column, &name) => None,
-                _ if has_entries(column) => self.list(column, old, &name)?,
-                Some(inner) => self.table(inner, old, &name)?,
-                None => self.simple(column, old, &name)?,
+                _ if !self.layout.has(column, &name) => Ok(None),
+                _ if has_entries(column) => self.list(column, old, &name),
+                Some(inner) => self.table(inner, old, &name),
+                None => self.simple(column, old, &name),
             };
-            changes.extend(change.map(|value| (column.key.to_owned(), value)));
+            match change {
+                Ok(change) => changes.extend(change.map(|value| (column.key.to_owned(), value))),
+                Err(problem) => problems.push(problem),
+            }
         }
-        Ok(changes)
+        Problem::unless_none(problems).map(|()| changes)
     }
 
     /// The patch of a nested table, `Null` if the user has emptied it, or `None` if it is unchanged.
@@ -146,6 +149,9 @@ impl Reader<'_> {
                 Problem::new(422, format!("`{item}` is not a whole number")).field(name).hint("use digits only")
             }),
             Type::Boolean => Ok((*item == "true").into()),
+            Type::Text if column.value.format == Some("e164") => Ok(importer::typed_number(item, self.country)
+                .map_or_else(|| (*item).into(), |number| number.to_string().into())),
+            Type::Text if column.key == "timezone" => Ok(ui::zone_of_city(item).into()),
             Type::Text | Type::Object(_) => Ok(unquoted(item).into()),
         };
         let mut values: Vec<Value> = items.iter().map(parse).collect::<Result<_, _>>()?;

@@ -11,6 +11,7 @@ use schema::profiles::Listed;
 use schema::resource::Audience;
 use schema::{Kind, RowKey, Tables};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 /// The plan and the screen that the first carrier brings.
@@ -35,7 +36,9 @@ pub(super) async fn form(cx: Cx) -> Reply {
     let profiles = [("", "Any other carrier")].into_iter().chain(profiles);
     let currency = control::setup::company(tables).map(|company| company.currency.to_string()).unwrap_or_default();
     let country = control::setup::company(tables).and_then(|company| company.invoice.as_ref()?.country);
-    let emergency: Vec<&str> = country.into_iter().flat_map(schema::Country::emergency_numbers).collect();
+    let mut emergency: Vec<&str> = country.into_iter().flat_map(schema::Country::emergency_numbers).collect();
+    // The first also takes calls that name no service, so it must not be that of the police alone.
+    emergency.sort_by_key(|number| !["112", "911", "999"].contains(number));
     let transports = [("", "UDP, or as in the profile"), ("tcp", "TCP"), ("tls", "TLS")];
     let sheet = cx.file("file").ok();
     let sheet_hint = match &sheet {
@@ -67,10 +70,10 @@ pub(super) async fn form(cx: Cx) -> Reply {
                 (Field::row(&cx, "plan", "Routing plan", Kind::Plan, None).choice("", "None yet")
                     .hint("The carrier is added to the plan's default route."))
             }
-            @if tables.screens().iter().all(|(name, screen)| screen.emergency.is_empty() && **name != *SCREEN) {
-                (Field::text(&cx, "emergency", "Emergency numbers").value(emergency.join(", "))
-                    .hint("Those that this carrier connects, such as 112, 999 or 911. They work even without credit."))
-            }
+            (Field::country(&cx, "country", "Country").value(country.map(|it| it.to_string()).unwrap_or_default())
+                .hint("Where it connects emergency calls and helplines."))
+            (Field::text(&cx, "emergency", "Emergency numbers").value(emergency.join(", "))
+                .hint("Those that this carrier connects, after any earlier carrier. They work even without credit."))
         }))
         (ui::more(&cx, "More settings", html! { div.fields {
             (Field::select(&cx, "transport", "Transport", transports))
@@ -127,6 +130,12 @@ fn trunk(cx: &Cx, tables: &Tables, name: &str) -> Result<Value, Problem> {
         let host = address.parse::<IpAddr>().or_else(|_| address.parse::<SocketAddr>().map(|it| it.ip()));
         sources.extend(host.ok().map(|host| host.to_string()));
     }
+    let numbering = cx.country().filter(|_| profile["numbering"].is_null());
+    // Digits with any country code can be told from a national number only where that begins with 0.
+    let dials = |it: schema::Country| {
+        (it.trunk_prefix() == "0" && !it.dials_openly()).then_some(["international", "national", "e164"])
+    };
+    let numbering = numbering.map(|it| json!({ "country": it.as_str(), "dials": dials(it) }));
     let ingress = (!sources.is_empty()).then(|| json!({ "from": sources }));
     Ok(json!({
         "name": name,
@@ -134,6 +143,7 @@ fn trunk(cx: &Cx, tables: &Tables, name: &str) -> Result<Value, Problem> {
         "profile": cx.value("profile"),
         "channels": cx.parsed::<u32>("channels")?,
         "ingress": ingress,
+        "numbering": numbering,
         "egress": egress(cx, name, &profile["egress"])?,
     }))
 }
@@ -161,17 +171,64 @@ fn routed(cx: &Cx, tables: &Tables, name: &str, change: Change) -> Change {
     change.patch(key, json!({ "trunks": trunks }), Some(&shown.etag))
 }
 
+/// The emergency entries of each screen that changes, with the carrier as the last trunk of its numbers.
+fn emergency_screens(cx: &Cx, tables: &Tables, trunk: &str) -> Result<BTreeMap<String, Vec<Value>>, Problem> {
+    let (country, mut screens) = (cx.country(), BTreeMap::<String, Vec<Value>>::new());
+    let numbers = Vec::from_iter(items(cx, "emergency"));
+    let own = Vec::from_iter(country.into_iter().flat_map(schema::Country::emergency_numbers));
+    if !own.is_empty() && !numbers.is_empty() && !numbers.iter().any(|number| own.contains(number)) {
+        let problem = Problem::new(422, "these are not the emergency numbers of the carrier's country");
+        return Err(problem.field("emergency").hint(format!("write {}, or none", own.join(", "))));
+    }
+    let home = control::setup::company(tables).and_then(|company| company.invoice.as_ref()?.country);
+    for number in numbers {
+        let is_same = |entry: &schema::Emergency| {
+            entry.number.to_string() == number && entry.country.or(home) == country.or(home)
+        };
+        let listed = tables.screens().values().find_map(|it| Some((&*it.name, it.emergency.iter().position(is_same)?)));
+        let entries = screens.entry(listed.map_or(SCREEN, |(name, _)| name).to_owned()).or_insert_with_key(|name| {
+            let shown = tables.show(&RowKey::Screen(name.as_str().into()), &Audience::Provider);
+            shown.and_then(|it| it.row["emergency"].as_array().cloned()).unwrap_or_default()
+        });
+        match listed.and_then(|(_, at)| entries.get_mut(at)?["trunks"].as_array_mut()) {
+            Some(trunks) => trunks.push(trunk.into()),
+            None => entries
+                .push(json!({ "number": number, "country": country.map(schema::Country::as_str), "trunks": [trunk] })),
+        }
+    }
+    Ok(screens)
+}
+
+/// The carrier's account, deck and trunk.
+fn rows(cx: &Cx, tables: &Tables, name: &str) -> Result<Change, Problem> {
+    let (trunk, currency) = (trunk(cx, tables, name), cx.required("currency"));
+    Problem::unless_none(trunk.clone().err().into_iter().chain(currency.clone().err()))?;
+    let (kind, currency) = (cx.supports_account_kinds().then_some("carrier"), currency?);
+    Ok(Change::new(format!("Add carrier {name}"))
+        .create(Kind::Account, None, json!({ "name": name, "currency": currency, "kind": kind }))
+        .create(Kind::Deck, None, json!({ "name": name, "currency": currency }))
+        .create(Kind::Trunk, None, trunk?))
+}
+
 pub(super) async fn create(cx: Cx) -> Reply {
-    let (view, name) = (cx.view(), cx.required("name")?);
-    let row = json!({ "name": name, "currency": cx.required("currency")? });
-    let change = Change::new(format!("Add carrier {name}"))
-        .create(Kind::Account, None, json!({ "name": name, "currency": row["currency"], "kind": cx.supports_account_kinds().then_some("carrier") }))
-        .create(Kind::Deck, None, row)
-        .create(Kind::Trunk, None, trunk(&cx, view.tables(), name)?);
-    let mut change = routed(&cx, view.tables(), name, change);
-    let emergency: Vec<Value> = items(&cx, "emergency").map(|it| json!({ "number": it, "trunks": [name] })).collect();
-    if !emergency.is_empty() {
-        change = change.create(Kind::Screen, None, json!({ "name": SCREEN, "emergency": emergency }));
+    let view = cx.view();
+    let screens = emergency_screens(&cx, view.tables(), cx.value("name").unwrap_or_default());
+    let account = |name| Change::new("").create(Kind::Account, None, json!({ "name": name, "currency": "USD" }));
+    let name = cx.required("name").and_then(|name| account(name).view_after(&cx).map(|_| name));
+    // A wrong name would hide the errors in the other fields.
+    let change = rows(&cx, view.tables(), name.clone().unwrap_or("unnamed-carrier"));
+    let change = change.and_then(|change| change.view_after(&cx).map(|_| change));
+    Problem::unless_none(
+        [name.as_ref().err(), change.as_ref().err(), screens.as_ref().err()].into_iter().flatten().cloned(),
+    )?;
+    let name = name?;
+    let mut change = routed(&cx, view.tables(), name, change?);
+    for (screen, emergency) in screens? {
+        let key = RowKey::Screen(screen.as_str().into());
+        change = match view.tables().show(&key, &Audience::Provider) {
+            Some(shown) => change.patch(key, json!({ "emergency": emergency }), Some(&shown.etag)),
+            None => change.create(Kind::Screen, None, json!({ "name": screen, "emergency": emergency })),
+        };
     }
     let is_live = control::setup::has_customer(view.tables());
     let revision = if is_live { change.commit(&cx).await? } else { change.apply(&cx).await? };

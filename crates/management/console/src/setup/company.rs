@@ -62,12 +62,13 @@ pub(super) async fn save(cx: Cx) -> Reply {
     let mut names = std::iter::once("provider".to_owned()).chain((2..).map(|at: u32| format!("provider-{at}")));
     let name = names.find(|name| view.account(name).is_none());
     let tax_name = if country == "US" { "Sales tax" } else { "VAT" };
-    let tax = cx.percent("invoice.customer_tax")?.filter(|percent| !percent.is_zero());
+    let percent = cx.percent("invoice.customer_tax");
+    let tax = percent.clone().ok().flatten().filter(|percent| !percent.is_zero());
     let tax = tax.map(|percent| json!([{ "name": tax_name, "percent": percent.to_string() }]));
     let row = json!({
         "name": name,
         "currency": cx.required("currency")?,
-        "timezone": cx.value("timezone"),
+        "timezone": cx.value("timezone").map(ui::zone_of_city),
         "invoice": {
             "name": cx.required("invoice.name")?,
             "address": cx.lines("invoice.address"),
@@ -81,6 +82,7 @@ pub(super) async fn save(cx: Cx) -> Reply {
     if view.tables().brands().is_empty() {
         change = change.create(Kind::Brand, None, json!({ "name": "portal", "title": cx.required("invoice.name")? }));
     }
+    Problem::unless_none(percent.err().into_iter().chain(change.view_after(&cx).err()))?;
     change.apply(&cx).await?;
     proceed(&cx, "Your company is saved.")
 }

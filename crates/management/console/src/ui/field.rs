@@ -2,7 +2,7 @@
 
 mod picker;
 
-pub(crate) use picker::{read_destination, suggestions};
+pub(crate) use picker::{read_destination, suggestions, zone_of_city};
 
 use super::Tone;
 use crate::context::Cx;
@@ -24,7 +24,13 @@ pub(crate) fn form(cx: &Cx, action: impl AsRef<str>, submit: impl Render, fields
 
 /// A form that sets this page's query parameters.
 pub(crate) fn filters(cx: &Cx, submit: impl Render, fields: impl Render) -> Markup {
-    html! { form.filters action=(cx.path()) { (fields) button.primary { (submit) } } }
+    let unknown = |name| control::filters::unknown_name(cx.view().tables(), name, cx.value(name)?);
+    let names =
+        ["trunk", "account", "payer", "vendor", "user"].into_iter().filter(|_| cx.principal().account.is_none());
+    html! {
+        form.filters action=(cx.path()) { (fields) button.primary { (submit) } }
+        @for warning in names.filter_map(unknown) { (super::notice(Tone::Warn, super::capitalised(&warning))) }
+    }
 }
 
 /// A form that consists of one button.

@@ -37,10 +37,17 @@ struct Progress {
     failed: BTreeMap<String, (Instant, u64)>,
     /// The last period that was closed with a pass over all CDRs.
     surveyed: Option<Period>,
+    /// The last failure, in words.
+    last_failure: Option<String>,
 }
 
-/// Closes periods while this node leads, until it stops.
-pub(crate) async fn run(tables: &Handle, control: &dyn ControlPlane, clock: &Clock) {
+/// Closes periods while this node leads, until it stops. `finding` gets the reason why one is left open.
+pub(crate) async fn run(
+    tables: &Handle,
+    control: &dyn ControlPlane,
+    clock: &Clock,
+    finding: &parking_lot::Mutex<Option<api::Finding>>,
+) {
     let mut progress = Progress::default();
     loop {
         let leads = tables.leadership().borrow().me;
@@ -51,6 +58,10 @@ pub(crate) async fn run(tables: &Handle, control: &dyn ControlPlane, clock: &Clo
                 Principal { token: AUTHOR.to_owned(), role: None, scopes: Vec::new(), account: None, expires: None };
             unclosed = progress.close_due(&Invoicing::new(tables, control, principal), now).await;
         }
+        progress.last_failure.take_if(|_| unclosed == 0);
+        let fix = "correct it; `tandem invoices close PERIOD --dry-run` checks all accounts";
+        *finding.lock() =
+            progress.last_failure.as_ref().map(|what| api::Severity::Warning.finding("invoices", what, fix));
         metrics::gauge!("tandem_accounts_unclosed").set(unclosed as f64);
         tokio::time::sleep(EVERY).await;
     }
@@ -160,6 +171,7 @@ impl Progress {
     fn retry_later(&mut self, account: String, period: Period, error: &str, revision: u64) {
         tracing::warn!(%account, %period, %error, "invoices: failed to close the period; retrying");
         self.closed.remove(&account);
+        self.last_failure = Some(format!("the period {period} of account {account} is not closed: {error}"));
         self.failed.insert(account, (Instant::now(), revision));
     }
 }

@@ -46,7 +46,15 @@ impl Invoicing {
     pub async fn netting(&self, account: &str, period: &str) -> Result<Netting, Problem> {
         self.principal.require_staff("a netting statement")?;
         let (customer, period) = (self.statement(account, period).await?, parse(period)?);
-        self.compute_on(Side::Vendor, account, move |billing| billing.netting(period, customer)).await
+        let is_open = move |billing: &Billing<'_>| {
+            let has_seller = billing.account.invoice.as_ref().is_some_and(|it| it.seller.is_some());
+            Ok(has_seller && billing.history.closed_through() < Some(period.last))
+        };
+        let awaits_invoice = self.compute(account, is_open).await?;
+        Ok(Netting {
+            awaits_invoice,
+            ..self.compute_on(Side::Vendor, account, move |billing| billing.netting(period, customer)).await?
+        })
     }
 
     /// Closes a vendor's period, unless it is closed.

@@ -14,6 +14,8 @@ use transcoder::Codec;
 
 /// The clock offset that is reported, as in the alert rules.
 const CLOCK_MS: u64 = 1_000;
+/// How long a failed emergency call is reported, in milliseconds.
+const EMERGENCY_FAILURE_MS: u64 = 3_600_000;
 /// The codecs that need libraries, with Debian's packages.
 const LIBRARIES: [(&str, &str); 4] = [
     ("opus", "libopus0"),
@@ -46,6 +48,7 @@ impl Control {
         let votes: Vec<_> = replicated.members().values().map(|it| (&*it.site, voters.contains(&it.id))).collect();
         findings.extend(fragile_quorum(&votes));
         findings.extend(differences(&nodes));
+        findings.extend(self.essential_calls.findings(&self.parts.tables).await);
         // The author of a change is warned, but a customer or a program may have made it.
         let view = self.parts.tables.view();
         findings.extend(wholesale(&view, crate::plane::ControlPlane::cdr_store(self).is_some()));
@@ -64,9 +67,21 @@ impl Control {
 
 impl Local {
     pub(super) async fn diagnose(&self) -> Diagnosis {
+        let unclosed_period = self.unclosed_period.lock().clone();
         let (machine, parts) = (Arc::clone(&self.machine), Arc::clone(&self.parts));
         blocking(move || {
             let mut diagnosis = machine.diagnose(supervise::now().wall);
+            diagnosis.findings.extend(unclosed_period);
+            if let Some((at, what)) = parts.trunks.emergency_calls.last_failure()
+                && supervise::now().wall.0 < at.0 + EMERGENCY_FAILURE_MS
+            {
+                let fix = "contact the caller, and look at the call with `tandem calls show`";
+                diagnosis.findings.push(Critical.finding(
+                    "essential calls",
+                    format!("{what} at {}", api::show_time(at)),
+                    fix,
+                ));
+            }
             if !parts.cdr.stores() {
                 let what = "the disk is full or failing, so the node cannot store CDRs and takes no calls";
                 let fix = "free space in `data_dir`; the node returns to service by itself";

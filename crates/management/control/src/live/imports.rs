@@ -178,10 +178,8 @@ fn read(
                 reader.has_failed()
             })?;
             let list = reader.finish().and_then(|rows| rows.resolve(tables, *permits));
-            let changes = list
-                .iter()
-                .flat_map(|list| list.as_change().first_lines(tables, MAX_CHANGE_LINES.0, MAX_CHANGE_LINES.1))
-                .collect();
+            let changes =
+                list.iter().flat_map(|list| list.first_lines(tables, MAX_CHANGE_LINES.0, MAX_CHANGE_LINES.1)).collect();
             let (rows, answer) = weigher.weigh(list, |list| Rows::Change(list.as_change().clone()), false)?;
             Ok((rows, api::Imported { changes, ..answer }))
         }

@@ -47,6 +47,8 @@ const NEWEST_CDRS: Budget = Budget { bytes: PAGE_BYTES, time: Duration::from_sec
 
 /// Answers queries from this node's own state.
 pub(super) struct Local {
+    /// Why this node, as the leader, cannot close a billing period.
+    pub(super) unclosed_period: parking_lot::Mutex<Option<api::Finding>>,
     pub(super) parts: Arc<Parts>,
     pub(super) machine: Arc<Machine>,
     pub(super) events: Arc<events::Events>,
@@ -84,6 +86,7 @@ impl Local {
             mirrors: Arc::new(Mirrors::new(&options.data_dir)),
             inventories: parking_lot::Mutex::default(),
             fraud: parking_lot::Mutex::default(),
+            unclosed_period: parking_lot::Mutex::default(),
             own_sinks: OnceLock::new(),
             tree: node.tree().clone(),
             name: options.name.clone(),

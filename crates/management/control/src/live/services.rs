@@ -89,7 +89,13 @@ impl Services {
                 balances::warn(&control.parts.tables, &control).await;
             }),
             Service::new("monthly_close", Arc::clone(control), |control| async move {
-                invoices::automatic::run(&control.parts.tables, &**control, &control.local.policy.clock).await;
+                invoices::automatic::run(
+                    &control.parts.tables,
+                    &**control,
+                    &control.local.policy.clock,
+                    &control.local.unclosed_period,
+                )
+                .await;
             }),
             Service::new("tax_reserves", Arc::clone(control), |control| async move {
                 invoices::tax_reserves::run(&control.parts.tables, &**control).await;
@@ -101,6 +107,9 @@ impl Services {
             Service::new("vendor_volumes", Arc::clone(control), |control| async move {
                 let control: &Control = &control;
                 crate::volumes::watch(control, &control.parts.tables).await;
+            }),
+            Service::new("essential_calls", Arc::clone(control), |control| async move {
+                control.essential_calls.watch(&control.parts.tables).await;
             }),
             Service::new("vendor_credit", parts(), |parts| async move {
                 vendors::watch(&parts.tables, &parts.trunks.quality.exhausted).await;

@@ -3,9 +3,18 @@
 use schema::{Name, Tables, Trunk};
 use std::collections::HashMap;
 use std::sync::Arc;
+use unicode_normalization::UnicodeNormalization as _;
 
-/// The trunks of each name, `external_id` and legal name, in lower case.
-pub(super) struct Directory(HashMap<String, Vec<Arc<Trunk>>>);
+/// The trunks of each name, `external_id` and legal name, in lower case, with the rank of that kind of name. `None` if
+/// several rows share it.
+pub(super) struct Directory(HashMap<String, (Rank, Option<Vec<Arc<Trunk>>>)>);
+
+/// Whether a name has no trunks, and its kind. The lowest wins, since a customer and a vendor may have had one ID.
+type Rank = (bool, u8);
+
+fn folded(name: &str) -> String {
+    name.to_lowercase().nfc().collect()
+}
 
 impl Directory {
     /// Lists the trunks that `is_wanted`. An account stands for all its trunks, and a name precedes any alias.
@@ -27,15 +36,23 @@ impl Directory {
             let names = [(1, Some(&trunk.name)), (3, trunk.external_id.as_ref())];
             entries.extend(names.map(|(rank, name)| (rank, name, vec![Arc::clone(trunk)])));
         }
-        // The last entry of a name stays. A customer and a vendor may have had the same ID.
-        entries.sort_by_key(|(rank, _, trunks)| std::cmp::Reverse((trunks.is_empty(), *rank)));
-        Self(entries.into_iter().filter_map(|(_, name, trunks)| Some((name?.to_lowercase(), trunks))).collect())
+        let mut names = HashMap::new();
+        for (kind, name, trunks) in entries {
+            let (Some(name), rank) = (name, (trunks.is_empty(), kind)) else { continue };
+            let known = names.entry(folded(name)).or_insert(((true, u8::MAX), None));
+            if rank <= known.0 {
+                *known = (rank, (rank < known.0).then_some(trunks));
+            }
+        }
+        Self(names)
     }
 
     /// Also understands YETI's `Acme #12` and ASTPP's `Acme (4711)`.
-    pub(super) fn trunks(&self, name: &str) -> Option<&[Arc<Trunk>]> {
-        let name = name.to_lowercase();
+    /// The error is the cause of a finding.
+    pub(super) fn trunks(&self, name: &str) -> Result<&[Arc<Trunk>], &'static str> {
+        let name = folded(name);
         let parts = name.rsplit(['#', '(']).map(|part| part.trim_end_matches(')').trim());
-        std::iter::once(&*name).chain(parts).find_map(|name| self.0.get(name)).map(Vec::as_slice)
+        let (_, trunks) = std::iter::once(&*name).chain(parts).find_map(|name| self.0.get(name)).ok_or("unknown")?;
+        Some(trunks.as_deref().ok_or("ambiguous")?).filter(|trunks| !trunks.is_empty()).ok_or("no_trunk")
     }
 }

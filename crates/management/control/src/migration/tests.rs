@@ -18,8 +18,8 @@ account = [
   { name = 'alpha', currency = 'USD' },
 ]
 trunk = [
-  { name = 'acme1', account = 'acme', ingress = { from = '192.0.2.1' } },
-  { name = 'bolt1', account = 'bolt', ingress = { from = '192.0.2.2', tech_prefix = '77#' } },
+  { name = 'acme1', account = 'acme', ingress = { from = '192.0.2.1', plan = 'az' } },
+  { name = 'bolt1', account = 'bolt', ingress = { from = '192.0.2.2', plan = 'az', tech_prefix = '77#' } },
   { name = 'a1', account = 'alpha', egress = { gateways = ['192.0.2.3'], buy_deck = 'buy' } },
   { name = 'b1', egress = { gateways = ['192.0.2.4'], buy_deck = 'buy' } },
 ]";
@@ -61,6 +61,7 @@ fn each_mistake_is_one_finding() {
         (", { prefix = '44', rate = '0.06' }", "", 6, "price/no_rate/sell/acme bolt/44"),
         (", connect_fee = '0.01'", "", 6, "cost/connect_fee/buy/alpha/233"),
         ("'12'", "'21'", 6, "customer/unknown//Bolt Ltd #12/"),
+        ("name = 'acme',", "name = 'acme', external_id = '12',", 6, "customer/ambiguous//Bolt Ltd #12/"),
         ("'alpha'", "'alfa'", 0, "vendor/unknown//alpha/"),
         ("['a1']", "['b1']", 6, "route/not_offered/az/alpha/44"),
         ("['a1', 'b1']", "['b1', 'a1']", 12, "order/not_first/az/alpha/233"),

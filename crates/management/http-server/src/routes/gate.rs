@@ -13,6 +13,8 @@ use axum::extract::{Request, State};
 use axum::http::header::CONTENT_LENGTH;
 use axum::http::{HeaderMap, Method};
 use axum::middleware::Next;
+use axum::response::AppendHeaders;
+use axum::response::IntoResponse as _;
 use axum::response::Response;
 use std::sync::Arc;
 use std::time::Duration;
@@ -102,13 +104,14 @@ pub(super) async fn pass(State(gate): State<Arc<Gate>>, mut request: Request, ne
         true => "try again, or request less data",
         false => "the change may still be applied: check before you retry",
     };
+    let warnings = unknown_names(&gate.state, &request);
     let (once, body_max) = (key.and_then(|key| Some((gate.once.clone()?, key))), gate.body_max);
     let (is_account, most) = (share.is_some(), gate.account_body_max);
     let work = async move {
         let request = if is_account { with_short_body(request, most, body_max).await? } else { request };
         match once {
             Some((once, key)) => once.run(key, request, next).await,
-            None => Ok(next.run(request).await),
+            None => Ok((AppendHeaders(warnings), next.run(request).await).into_response()),
         }
     };
     let work = timeout(gate.timeout, work);
@@ -183,4 +186,14 @@ async fn authenticate(state: &AppState, headers: &HeaderMap) -> Result<Principal
         let _ = timeout(CATCH_UP, state.tables.read_index()).await;
     }
     attempt()
+}
+
+/// The warning headers for the filters of a staff member's query that name no row.
+fn unknown_names(state: &super::AppState, request: &Request) -> Vec<(&'static str, String)> {
+    let is_staff = request.extensions().get::<api::Principal>().is_some_and(|principal| principal.account.is_none());
+    let query = request.uri().query().filter(|_| is_staff && request.method() == Method::GET).unwrap_or_default();
+    // A name has no character that a query would escape, except a rare `+`.
+    let pairs = std::collections::BTreeMap::from_iter(query.split('&').filter_map(|pair| pair.split_once('=')));
+    let warning = |(parameter, name)| control::filters::unknown_name(state.tables.view().tables(), parameter, name);
+    pairs.into_iter().filter_map(warning).map(|text| ("x-tandem-warning", text)).collect()
 }

@@ -431,7 +431,7 @@ fn customer_gets_no_warnings_about_the_providers_business() {
     server.token = Some(created.is(201).body["token"].as_str().unwrap().to_owned().leak());
     assert_eq!(warning(&server, 30), "");
     let forwarded = send(&server, "PATCH numbers/+4402071230009", json!({ "on_busy": "number:+19005550100" })).is(200);
-    assert!(forwarded.header("x-tandem-warning").contains("forwards to +19005550100 will fail"));
+    assert!(forwarded.header("x-tandem-warning").contains("will fail: the destination is blocked"));
 }
 
 #[test]

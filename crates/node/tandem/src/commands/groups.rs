@@ -6,7 +6,7 @@ use clap::Command;
 pub(super) const CONSOLE: &str = "every node serves the web console, by default at http://127.0.0.1:8060/";
 
 const GROUPS: [(&str, &str); 8] = [
-    ("Get started", "demo init join node doctor"),
+    ("Get started", "demo init join node doctor prometheus"),
     ("Configuration", "apply export import history rollback schedule profiles"),
     ("Calls and trunks", "top calls route trunks registrations cdr report"),
     ("Customers and numbers", "accounts numbers ports"),

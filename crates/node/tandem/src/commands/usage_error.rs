@@ -57,6 +57,14 @@ fn line(error: &clap::Error, words: &[String]) -> String {
         _ if ["console", "portal", "web", "ui"].contains(&&*text(error, ContextKind::InvalidSubcommand)) => {
             super::groups::CONSOLE.to_owned()
         }
+        _ if words.get(1).is_some_and(|word| word == "status") => {
+            "did you mean `cluster status`, `doctor` or `top`?".to_owned()
+        }
+        _ if [text(error, ContextKind::InvalidSubcommand), argument].contains(&"list".to_owned())
+            && words.len() > 2 =>
+        {
+            format!("`{}` alone lists them", command(words))
+        }
         Some(meant) => format!("did you mean `{meant}`?"),
         None if !known.is_empty() => format!("write `{known}`"),
         None => wanted(error).unwrap_or_else(|| format!("see `{} --help`", command(words))),

@@ -5,7 +5,7 @@
 pub(super) use super::restrictions::FRAUD_BLOCK;
 use super::restrictions::{Request, Restrictions};
 use super::trade::{Buyer, Trade};
-use super::{Answered, Attempt, AttemptDetails, BillTo, Origin, Query, Refusal};
+use super::{Attempt, AttemptDetails, BillTo, Origin, Refusal};
 use crate::CallerId;
 use crate::called::{Called, Kind, NotANumber};
 use crate::view::View;
@@ -168,33 +168,6 @@ pub(super) fn forwarding_deck(view: &View, row: &Number, owner: &Name, called: &
 }
 
 impl View {
-    /// Whether `to` is an outside number to which a DID may not forward, because it is blocked or has no price.
-    #[must_use]
-    pub fn forbids_forwarding(&self, row: &Number, to: &Destination, at: Wall) -> bool {
-        let (carrier, called) = (Trunk::named(""), row.number.to_string());
-        let query = Query {
-            origin: Origin::Trunk(&carrier),
-            called: &called,
-            caller: "",
-            at,
-            seed: 0,
-            explain: false,
-            quality: None,
-        };
-        let payer = BillTo {
-            account: Name::default(),
-            number: called.as_str().into(),
-            role: Role::Caller,
-            deck: None,
-            previous: None,
-        };
-        let answered = Answered { number: row.number, payer };
-        matches!(to, Destination::Number(number) if self.active_number(*number).is_none())
-            && self
-                .plan_onward(CallerId::default(), super::Hints::default(), &query, &answered, to)
-                .is_err_and(|why| why.is_forbidden())
-    }
-
     /// The trunk whose limits apply to an attempt that a DID has forwarded at its owner's cost.
     #[must_use]
     pub fn forwarding_trunk<'v>(&'v self, attempt: &'v Attempt) -> Option<&'v Trunk> {

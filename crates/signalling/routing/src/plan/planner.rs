@@ -81,6 +81,16 @@ pub(crate) fn onward(
     after_answer(view, query, caller, hints, answered, |planner, row, led| planner.lead_to(row, to, led))
 }
 
+/// Plans the leg to a stored destination, for a call that has reached `row` from a caller who pays nothing.
+pub(super) fn forwarded(view: &View, query: &Query<'_>, row: &Arc<Number>, to: &Destination) -> Result<Plan, Refusal> {
+    let mut planner =
+        Planner { is_redirect: true, reached: Some(row.number), ..Planner::new(view, query, CallerId::default()) };
+    let (account, number) = (Name::default(), query.called.into());
+    planner.requests.push(BillTo { account, number, role: Role::Caller, deck: None, previous: None });
+    let outcome = planner.lead_to(row, to, Led { by: Some(row), ..Led::default() });
+    planner.finish(outcome).0
+}
+
 /// Lets `route` plan on behalf of the DID that led to an `answered` local party.
 fn after_answer<'a>(
     view: &'a View,
@@ -440,6 +450,7 @@ impl<'a> Planner<'a> {
             Destination::Plan(plan) => self
                 .forward(row, reached, |planner, text| planner.by_plan(plan, text, &Called::of_number(reached), led)),
             Destination::Number(number) => {
+                let number = &schema::phone::normalised(*number);
                 let called = Called::of_number(*number);
                 gate::screen(self.view, gate::home_trunk(self.view, row, &called), &called).inspect_err(|refusal| {
                     let by = || by_words(None, Prefix::EMPTY, led);

@@ -39,7 +39,10 @@ impl View {
 /// Whether a short code has the form of a public service: three digits, or Europe's 116 xxx. Decks seldom price them.
 /// Other short codes, such as directory enquiries, can be premium numbers.
 fn is_helpline(called: &Called) -> bool {
-    called.kind == Kind::Short && (called.digits.len() <= 3 || called.digits.to_string().starts_with("116"))
+    called.kind == Kind::Short
+        && (called.digits.len() <= 3
+            || called.digits.to_string().starts_with("116")
+            || called.digits == Prefix::leading("3114"))
 }
 
 /// A leg that a payer asks for.

@@ -59,8 +59,12 @@ fn forwarding_has_the_price_and_the_blocks_of_a_dialled_call() {
         assert_eq!(sold(keys, "number:+13035550123", "carrier", DID, ""), expected, "{keys}");
         assert_eq!(sold(keys, "group:g", "carrier", DID, "").ok(), expected.clone().ok(), "{keys}");
         let view = view_of(&TABLES.replace("KEYS", keys).replace("TO", "number:+13035550123"));
-        let did = view.number(DID.parse().expect("E.164")).expect("a DID");
-        assert_eq!(view.forbids_forwarding(did, &did.to, Wall(1_795_258_800_000)), expected.is_err(), "{keys}");
+        let defects = routing::plan::essential::defective_calls(&view, Wall(1_795_258_800_000));
+        assert_eq!(
+            defects.iter().any(|it| it.to == "+13035550123" && it.defect.is_failure()),
+            expected.is_err(),
+            "{keys}"
+        );
     }
 }
 

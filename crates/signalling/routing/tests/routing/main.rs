@@ -1,6 +1,7 @@
 //! The tables from TOML to a planned call, through the public interface only.
 
 mod affected;
+mod essential;
 mod gate;
 mod index;
 mod interventions;

@@ -144,10 +144,6 @@ impl<'c> Field<'c> {
 
     /// The IANA name of a time zone.
     pub(crate) fn zone(cx: &'c Cx, name: &str, label: &str) -> Self {
-        static ZONES: LazyLock<Vec<String>> = LazyLock::new(|| {
-            let names = jiff::tz::db().available().map(|name| name.as_str().to_owned());
-            names.filter(|name| name.contains('/') && name.starts_with(char::is_uppercase)).collect()
-        });
         Self { role: Some("zone"), ..Self::text(cx, name, label) }.suggest(ZONES.iter()).placeholder("Type a city")
     }
 }
@@ -183,4 +179,16 @@ impl Cx {
     pub(crate) fn destination(&self, name: &str) -> Result<Option<String>, Problem> {
         Ok(Some(read_destination(name, self.country(), |name| self.raw(name))?).filter(|to| !to.is_empty()))
     }
+}
+
+static ZONES: LazyLock<Vec<String>> = LazyLock::new(|| {
+    let names = jiff::tz::db().available().map(|name| name.as_str().to_owned());
+    names.filter(|name| name.contains('/') && name.starts_with(char::is_uppercase)).collect()
+});
+
+/// The time zone that is named after a city, such as `Berlin`; any other text as it is.
+pub(crate) fn zone_of_city(text: &str) -> &str {
+    let city = text.replace(' ', "_");
+    let is_named = |zone: &&String| zone.rsplit('/').next().is_some_and(|last| last.eq_ignore_ascii_case(&city));
+    ZONES.iter().find(is_named).filter(|_| jiff::tz::TimeZone::get(text).is_err()).map_or(text, String::as_str)
 }

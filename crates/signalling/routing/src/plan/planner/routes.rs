@@ -165,6 +165,7 @@ impl<'a> Planner<'a> {
         let unpriced = payer.as_deref().filter(|_| {
             paying.is_some_and(schema::Account::is_limited)
                 && !self.is_unlisted_emergency
+                && !self.country.is_some_and(|country| country.helplines().any(|helpline| *helpline == **text))
                 && gate::authorize(self.view, requester, called, self.hints.ported, self.caller, self.query.at)
                     == Err(Refusal::Unpriced)
         });

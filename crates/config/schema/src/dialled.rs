@@ -1,14 +1,19 @@
 //! Parses dialled numbers by the rules of the caller's country. A number that fits none is rejected, since it could
 //! otherwise become a chargeable call to another country.
 
-use super::{MAX_INTERNATIONAL, MIN_INTERNATIONAL};
-use schema::Dials;
-use schema::country::{Country, has_usual_length, is_american_alone};
-use schema::notation::SHORTEST_LOCAL;
-use schema::{E164, Notation, Prefix};
-use std::collections::BTreeMap;
+use crate::Dials;
+use crate::Numbering;
+use crate::country::{Country, is_american_alone, may_be_block};
+use crate::notation::SHORTEST_LOCAL;
+use crate::phone::{self, without_trunk_prefix};
+use crate::{E164, Notation, Prefix};
 use std::fmt;
-use std::sync::LazyLock;
+
+/// The fewest digits of an international number without `+` or `00`. Anything shorter is a short code or an emergency
+/// number.
+pub const MIN_INTERNATIONAL: usize = 7;
+/// Most digits of an international number (E.164 §6.2.1).
+pub const MAX_INTERNATIONAL: usize = 15;
 
 /// A parsed dialled number.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -20,7 +25,8 @@ pub struct Read {
 }
 
 impl Read {
-    pub(super) fn as_it_is(text: &str) -> Self {
+    /// A number or name that needs no conversion.
+    pub fn as_it_is(text: &str) -> Self {
         Self { number: text.to_owned(), way: None }
     }
 }
@@ -62,7 +68,10 @@ impl fmt::Display for Rules {
 }
 
 /// Reads a number without separators and tech prefix.
-pub(super) fn read(text: &str, notation: &Notation) -> Result<Read, Unread> {
+///
+/// # Errors
+/// The digits are not a number under these rules.
+pub fn read(text: &str, notation: &Notation) -> Result<Read, Unread> {
     let mut found = by_rules(text, notation)?;
     while let Some(number) = without_trunk_prefix(&found.number) {
         found.number = number;
@@ -70,25 +79,15 @@ pub(super) fn read(text: &str, notation: &Notation) -> Result<Read, Unread> {
     Ok(found)
 }
 
-/// The trunk prefix of each country code that has one.
-static TRUNK_PREFIXES: LazyLock<BTreeMap<&'static str, &'static str>> = LazyLock::new(|| {
-    let letters = ('A'..='Z').flat_map(|first| ('A'..='Z').map(move |second| format!("{first}{second}")));
-    let countries = letters.filter_map(|letters| letters.parse::<Country>().ok());
-    countries.map(|country| (country.code(), country.trunk_prefix())).filter(|(_, trunk)| !trunk.is_empty()).collect()
-});
-
-/// Removes a national dialling prefix that was left in after the country code, like the 0 in `+44 (0)20…`; `None` if
-/// there is none. Carriers would connect such a number, but it would match no blocklist entry or rate.
-fn without_trunk_prefix(number: &str) -> Option<String> {
-    let digits = number.strip_prefix('+').filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()))?;
-    let (&code, &trunk) = (1..=3_usize).find_map(|length| TRUNK_PREFIXES.get_key_value(digits.get(..length)?))?;
-    let shorter = ["+", code, digits.strip_prefix(code)?.strip_prefix(trunk)?].concat();
-    let fits = |text: &str| text.parse::<E164>().is_ok_and(has_usual_length);
-    // Real numbers may begin with the digit of the trunk prefix (+7 812…), and in rare cases with 0, so the length
-    // decides.
-    let is_prefix =
-        if trunk.starts_with('0') { fits(&shorter) || !fits(number) } else { fits(&shorter) && !fits(number) };
-    is_prefix.then_some(shorter)
+/// Reads a number with separators exactly as if a caller in `country` had dialled it. Without a country, it needs a `+`.
+#[must_use]
+pub fn typed(text: &str, country: Option<Country>) -> Option<E164> {
+    if country.is_none() || text.trim_start().starts_with('+') {
+        return phone::read(text).map(phone::normalised);
+    }
+    let notation = Notation::of(Some(&Numbering { country, ..Numbering::default() }), None);
+    let number = read(&phone::without_separators(text), &notation).ok()?.number.parse().ok()?;
+    (!may_be_block(text, number)).then_some(number)
 }
 
 fn by_rules(text: &str, notation: &Notation) -> Result<Read, Unread> {
@@ -120,27 +119,30 @@ const SIGNS: [char; 2] = ['*', '#'];
 const CODE_DIGITS: usize = 2;
 
 /// Removes the `#` with which callers end a number. In a service code such as `*21#` it is part of the code.
-pub(super) fn without_terminator(text: &str) -> &str {
+pub fn without_terminator(text: &str) -> &str {
     let number = text.trim_end_matches('#');
     if number.is_empty() || number.contains(SIGNS) { text } else { number }
 }
 
 /// Whether a dial string consists of keypad symbols and has a `*` or `#`. One that begins with `+` claims to be a
 /// number.
-pub(super) fn is_service_code(text: &str) -> bool {
+pub fn is_service_code(text: &str) -> bool {
     text.contains(SIGNS)
         && !text.starts_with('+')
         && text.bytes().all(|byte| byte.is_ascii_digit() || b"+*#".contains(&byte))
 }
 
 /// The digits after a leading service code such as `*67` or `#31#`, without surrounding symbols.
-pub(super) fn behind_code(text: &str) -> Option<&str> {
+pub fn behind_code(text: &str) -> Option<&str> {
     let code = text.strip_prefix(SIGNS)?.trim_start_matches(SIGNS);
     Some(code.get(CODE_DIGITS..)?.trim_matches(SIGNS))
 }
 
 /// Normalises the number inside a service code, if there is one, so that it is screened and priced like any other.
-pub(super) fn service_code(text: &str, notation: &Notation) -> Result<Read, Unread> {
+///
+/// # Errors
+/// The digits are not a number under these rules.
+pub fn service_code(text: &str, notation: &Notation) -> Result<Read, Unread> {
     let signs = text.len() - text.trim_start_matches(SIGNS).len();
     let code_digits = text[signs..].bytes().take(CODE_DIGITS).take_while(u8::is_ascii_digit).count();
     let (code, rest) = text.split_at(if signs > 0 { signs + code_digits } else { 0 });
@@ -180,7 +182,7 @@ fn anywhere(text: &str, notation: &Notation) -> Result<Read, Unread> {
 
 /// Converts a calling number to international format. It also accepts a national number without its prefix, as ISDN
 /// presents it. Such guessing is safe here, because no call is placed to this number.
-pub(super) fn shown(text: &str, notation: &Notation) -> Option<String> {
+pub fn shown(text: &str, notation: &Notation) -> Option<String> {
     let read = read(text, notation).ok().filter(|read| read.number.starts_with('+'));
     // Anything shorter is an extension.
     let country = notation.country.filter(|_| text.len() >= MIN_INTERNATIONAL);

@@ -1,0 +1,110 @@
+//! Puts the defects of essential calls into words, for previews and `tandem doctor`, and publishes their number.
+
+use api::{Finding, Severity};
+use primitives::clock::Wall;
+use raft_store::{Handle, LowPriority};
+use routing::plan::essential::{CallKind, Defect, DefectiveCall, defective_calls};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The most numbers or rows that one sentence names.
+const MAX_NAMED: usize = 10;
+/// The interval at which the tables are checked if they have changed.
+const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+/// The age at which unchanged tables are checked again, because routes and rates depend on the time, in milliseconds.
+const MAX_AGE_MS: u64 = 300_000;
+/// The pause after a check, which keeps its share of a core small: a millisecond for so many DIDs and SIP users.
+const ROWS_PER_MS_OF_PAUSE: usize = 5;
+const KINDS: [(CallKind, &str); 4] = [
+    (CallKind::Emergency, "emergency"),
+    (CallKind::Helpline, "helpline"),
+    (CallKind::Did, "did"),
+    (CallKind::Destination, "destination"),
+];
+
+fn listed(names: impl Iterator<Item = String>) -> String {
+    let names = BTreeSet::from_iter(names);
+    let more = names.len().checked_sub(MAX_NAMED).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
+    Vec::from_iter(names.into_iter().take(MAX_NAMED)).join(", ") + &more.unwrap_or_default()
+}
+
+/// One finding for each kind of call and defect.
+pub(crate) fn findings(calls: &[DefectiveCall]) -> Vec<Finding> {
+    let mut groups = BTreeMap::<_, Vec<&DefectiveCall>>::new();
+    calls.iter().for_each(|call| groups.entry((call.kind, &call.defect)).or_default().push(call));
+    let finding = |((kind, defect), calls): ((CallKind, &Defect), Vec<&DefectiveCall>)| {
+        let (to, rows) =
+            (|| listed(calls.iter().map(|it| it.to.clone())), || listed(calls.iter().map(|it| it.row.to_string())));
+        let subject = match kind {
+            CallKind::Emergency => format!("emergency calls to {} from {}", to(), rows()),
+            CallKind::Helpline => format!("helpline calls to {} from {}", to(), rows()),
+            CallKind::Did => format!("calls to {}", to()),
+            CallKind::Destination => {
+                format!("calls forwarded by {}", listed(calls.iter().map(|it| format!("{} to {}", it.row, it.to))))
+            }
+        };
+        let (predicate, fix) = match defect {
+            Defect::Fails(why) if kind == CallKind::Emergency => (
+                format!("will fail: {why}"),
+                "list the numbers in a screen, with a carrier of the caller's country; `tandem route` shows the details",
+            ),
+            Defect::Fails(why) => (format!("will fail: {why}"), "`tandem route` shows the details"),
+            Defect::NoFailover(trunk) => (format!("will fail while trunk {trunk} is down"), "give them a second trunk"),
+            Defect::Unlisted(country) => (
+                format!("have no emergency route in {country}"),
+                "list the numbers in a screen, with a carrier of that country",
+            ),
+            Defect::Misspelt => ("have a trunk prefix after the country code".to_owned(), "save the numbers again"),
+        };
+        let severity = match (kind == CallKind::Emergency, defect.is_failure()) {
+            (true, true) => Severity::Critical,
+            (false, false) => Severity::Notice,
+            (true, false) | (false, true) => Severity::Warning,
+        };
+        severity.finding("essential calls", format!("{subject} {predicate}"), fix)
+    };
+    groups.into_iter().map(finding).collect()
+}
+
+/// The defects of the current tables.
+#[derive(Default)]
+pub(crate) struct EssentialCalls(tokio::sync::Mutex<Option<Check>>);
+
+struct Check {
+    revision: u64,
+    at: Wall,
+    findings: Vec<Finding>,
+}
+
+impl EssentialCalls {
+    /// Checks the tables, unless the last check still holds.
+    pub(crate) async fn findings(&self, tables: &Handle) -> Vec<Finding> {
+        let mut last = self.0.lock().await;
+        let (view, at) = (tables.view(), supervise::now().wall);
+        let pause_ms = ((view.tables().numbers().len() + view.tables().users().len()) / ROWS_PER_MS_OF_PAUSE) as u64;
+        let holds = |check: &&Check| {
+            at.0.abs_diff(check.at.0) < pause_ms + if check.revision == view.revision { MAX_AGE_MS } else { 0 }
+        };
+        if let Some(check) = last.as_ref().filter(holds) {
+            return check.findings.clone();
+        }
+        let job = move || {
+            let _low = LowPriority::begin();
+            let calls = defective_calls(&view, at);
+            for (kind, label) in KINDS {
+                let broken = calls.iter().filter(|call| call.kind == kind && call.defect.is_failure()).count();
+                metrics::gauge!("tandem_essential_calls_broken", "kind" => label).set(broken as f64);
+            }
+            Check { revision: view.revision, at, findings: findings(&calls) }
+        };
+        last.insert(supervise::blocking(job).await).findings.clone()
+    }
+
+    /// Keeps the gauges up to date until the node stops.
+    pub(crate) async fn watch(&self, tables: &Handle) {
+        loop {
+            self.findings(tables).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! The calls that must work for a customer: its country's emergency numbers and helplines, its DIDs, and every
+//! destination that it has stored. Each is planned by the router, as a real call would be.
+
+mod scope;
+
+pub use scope::ChangedRows;
+
+use super::{Origin, Plan, Query, Refusal, gate, planner};
+use crate::view::View;
+use primitives::clock::Wall;
+use schema::phone::normalised;
+use schema::tables::Term;
+use schema::{AccountKind, Country, Destination, E164, Name, Number, NumberStatus, Prefix, Row, RowKey, Trunk};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Why a call is essential.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum CallKind {
+    /// A trunk or SIP user dials an emergency number.
+    Emergency,
+    /// It dials a helpline.
+    Helpline,
+    /// A carrier delivers a call to a DID.
+    Did,
+    /// A row forwards a call.
+    Destination,
+}
+
+/// What is wrong with an essential call.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Defect {
+    /// It fails, for this reason.
+    Fails(String),
+    /// It fails while this trunk is down, although the plan has another carrier.
+    NoFailover(Name),
+    /// No `[[screen.emergency]]` serves the caller's country with this number.
+    Unlisted(Country),
+    /// It works, but the stored number has a trunk prefix after its country code.
+    Misspelt,
+}
+
+/// An essential call with a defect.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct DefectiveCall {
+    /// Why it is essential.
+    pub kind: CallKind,
+    /// What is wrong.
+    pub defect: Defect,
+    /// The row that places, receives or forwards it.
+    pub row: RowKey,
+    /// The number or destination that is called.
+    pub to: String,
+    /// The row's account.
+    pub account: Option<Name>,
+}
+
+impl Defect {
+    /// Whether the call fails even with all carriers up.
+    #[must_use]
+    pub const fn is_failure(&self) -> bool {
+        matches!(self, Self::Fails(_))
+    }
+}
+
+/// The defects of all essential calls. It plans a call to every DID.
+#[must_use]
+pub fn defective_calls(view: &View, at: Wall) -> Vec<DefectiveCall> {
+    let mut prober = Prober::new(view, at);
+    scope::all_rows(view.tables()).flat_map(|row| prober.defects(&row)).collect()
+}
+
+/// The defects that a change adds. It plans only the calls that the `changed` rows can affect.
+#[must_use]
+pub fn new_defects([before, after]: [&View; 2], changed: &ChangedRows, at: Wall) -> Vec<DefectiveCall> {
+    let (mut old, mut new, mut found) = (Prober::new(before, at), Prober::new(after, at), Vec::new());
+    for key in changed.affected([before, after], at) {
+        let defects = after.tables().get(&key).map(|row| new.defects(&row)).unwrap_or_default();
+        let was = (!defects.is_empty()).then(|| before.tables().get(&key)).flatten();
+        let known = was.map(|row| old.defects(&row)).unwrap_or_default();
+        let is_known = |call: &DefectiveCall| {
+            let mut same = known.iter().filter(|it| (it.kind, &it.to) == (call.kind, &call.to));
+            same.any(|it| it.defect == call.defect || it.defect.is_failure() && call.defect.is_failure())
+        };
+        found.extend(defects.into_iter().filter(|call| !is_known(call)));
+    }
+    found
+}
+
+/// The kind, the called number and the defect of some calls.
+type Defects = Vec<(CallKind, String, Defect)>;
+
+/// The account, plan and country of a SIP user.
+type UserClass = (Option<Name>, Option<Name>, Option<Country>);
+
+struct Prober<'v> {
+    view: &'v View,
+    at: Wall,
+    /// Stands for the carrier that delivers calls to DIDs.
+    carrier: Trunk,
+    /// The results for SIP users without restrictions of their own.
+    users: BTreeMap<UserClass, Defects>,
+}
+
+impl<'v> Prober<'v> {
+    fn new(view: &'v View, at: Wall) -> Self {
+        Self { view, at, carrier: Trunk::named(""), users: BTreeMap::new() }
+    }
+
+    const fn query<'q>(&self, origin: Origin<'q>, called: &'q str) -> Query<'q> {
+        Query { origin, called, caller: "", at: self.at, seed: 0, explain: false, quality: None }
+    }
+
+    fn defects(&mut self, row: &Row) -> Vec<DefectiveCall> {
+        let account = if let Row::Number(did) = row { gate::owner(self.view, did) } else { row.account() };
+        let mut defects = self.outgoing(row);
+        if self.view.is_suspended(account) {
+            defects.retain(|(kind, ..)| *kind == CallKind::Emergency);
+        } else {
+            defects.extend(self.incoming(row));
+        }
+        let call = |(kind, to, defect)| DefectiveCall { kind, defect, row: row.key(), to, account: account.cloned() };
+        defects.into_iter().map(call).collect()
+    }
+
+    fn outgoing(&mut self, row: &Row) -> Defects {
+        let account = row.account().and_then(|name| self.view.account(name));
+        // A carrier serves its own subscribers' emergency calls.
+        let Some(account) = account.filter(|it| it.kind != Some(AccountKind::Carrier)) else { return Vec::new() };
+        if let Row::Trunk(trunk) = row {
+            let of_customer = trunk.ingress.as_ref().filter(|it| it.plan.is_some() || account.sell_deck.is_some());
+            return of_customer.map(|it| self.dialled(Origin::Trunk(trunk), it.plan.as_ref())).unwrap_or_default();
+        }
+        let Row::User(user) = row else { return Vec::new() };
+        let (origin, plan) = (Origin::User(user), user.plan.as_ref().or(account.plan.as_ref()));
+        if user.is_restricted() {
+            return self.dialled(origin, plan);
+        }
+        let class = (user.account.clone(), plan.cloned(), self.view.notation(origin).country);
+        let defects = self.users.get(&class).cloned().unwrap_or_else(|| self.dialled(origin, plan));
+        self.users.entry(class).or_insert(defects).clone()
+    }
+
+    fn dialled(&self, origin: Origin<'_>, plan: Option<&Name>) -> Defects {
+        let Some(country) = self.view.notation(origin).country else { return Vec::new() };
+        let emergency = country.emergency_numbers().map(|number| (CallKind::Emergency, number));
+        let all = emergency.chain(country.helplines().map(|number| (CallKind::Helpline, number)));
+        let probe = |(kind, number): (CallKind, &str)| {
+            let mut listed = self.view.tables().screens().values().flat_map(|screen| &screen.emergency);
+            let is_unlisted = kind == CallKind::Emergency
+                && self.view.emergency(origin, number).is_none_or(|used| !listed.any(|entry| entry == used));
+            let defect =
+                match self.judge(self.view.plan(&self.query(origin, number)), plan, Prefix::leading(country.code())) {
+                    Some(failure @ Defect::Fails(_)) => failure,
+                    _ if is_unlisted => Defect::Unlisted(country),
+                    other => other?,
+                };
+            Some((kind, number.to_owned(), defect))
+        };
+        all.filter_map(probe).collect()
+    }
+
+    fn incoming(&self, row: &Row) -> Defects {
+        let (mut defects, mut stored) = (Vec::new(), scope::destinations(row));
+        let Some(did) = (!stored.is_empty()).then(|| self.forwarding_did(row)).flatten() else { return defects };
+        let called = did.number.to_string();
+        let query = self.query(Origin::Trunk(&self.carrier), &called);
+        if let Row::Number(_) = row {
+            let failure = match normalised(did.number) == did.number {
+                true => self.view.plan(&query).err().map(|refusal| refusal.to_string()),
+                false => Some("the DID has a trunk prefix after its country code".to_owned()),
+            };
+            // A trunk or user that is the only destination fails together with the DID.
+            if matches!(stored[..], [Destination::Trunk(_) | Destination::User(_)]) {
+                stored.clear();
+            }
+            defects.extend(failure.map(|why| (CallKind::Did, called.clone(), Defect::Fails(why))));
+        }
+        for to in stored {
+            let number = if let Destination::Number(number) = to { Some(*number) } else { None };
+            let defect = match self.judge(planner::forwarded(self.view, &query, &did, to), None, Prefix::EMPTY) {
+                Some(failure @ Defect::Fails(_)) => Some(failure),
+                _ if number.is_some_and(|number| normalised(number) != number) => Some(Defect::Misspelt),
+                other => other.filter(|_| number.is_some()),
+            };
+            let name = || number.map_or_else(|| to.to_string().replacen(':', " ", 1), |number| number.to_string());
+            defects.extend(defect.map(|defect| (CallKind::Destination, name(), defect)));
+        }
+        defects
+    }
+
+    /// The DID on whose terms a row forwards calls.
+    fn forwarding_did(&self, row: &Row) -> Option<Arc<Number>> {
+        if let Row::Number(did) = row {
+            return did.in_service().then(|| Arc::clone(did));
+        }
+        let (to, account) = (scope::as_destination(&row.key())?, row.account().cloned());
+        let first = |term| self.view.tables().numbers().find(term).find(|did| did.in_service()).cloned();
+        let direct = first(Term::LeadsTo(&to));
+        if !matches!(row, Row::User(_)) && (direct.is_some() || account.is_none()) {
+            return direct;
+        }
+        let own = direct.or_else(|| first(Term::Account(row.account()?)));
+        let number = own.map_or_else(E164::unassigned, |did| did.number);
+        Some(Arc::new(Number { account, to: to.clone(), ..Number::bare(number, NumberStatus::Reserved) }))
+    }
+
+    /// The router plans all attempts in advance, so a call survives each carrier's outage if they have two targets.
+    /// That is expected if the plan has a second carrier for `ordinary` numbers.
+    fn judge(&self, planned: Result<Plan, Refusal>, plan: Option<&Name>, ordinary: Prefix) -> Option<Defect> {
+        let planned = match planned {
+            Ok(planned) => planned,
+            Err(refusal) => return Some(Defect::Fails(refusal.to_string())),
+        };
+        let is_usable =
+            |trunk: &Arc<Trunk>| !trunk.is_disabled(self.at) && !self.view.is_suspended(trunk.account.as_ref());
+        let mut usable = planned.attempts.iter().filter(|it| it.target.trunk().is_none_or(is_usable));
+        let Some(first) = usable.next() else {
+            return Some(Defect::Fails("their trunks are out of service".to_owned()));
+        };
+        let only = first
+            .target
+            .trunk()
+            .filter(|only| usable.all(|it| it.target.trunk().is_some_and(|other| other.name == only.name)))?;
+        let plan = self.view.plan_index(first.plan.as_ref().or(plan.filter(|_| planned.emergency))?)?;
+        let (_, routes) = plan.matches(ordinary).next()?;
+        let mut others = routes.iter().flat_map(|route| route.trunks.iter()).filter(|item| item.trunk != only.name);
+        others
+            .any(|item| self.view.trunk(&item.trunk).is_some_and(is_usable))
+            .then(|| Defect::NoFailover(only.name.clone()))
+    }
+}
