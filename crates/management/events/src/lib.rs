@@ -6,6 +6,7 @@
 //! recorded while there is no subscriber.
 
 mod cursor;
+mod demand;
 mod engine;
 mod event;
 mod log;
@@ -17,6 +18,7 @@ mod tests;
 mod webhook;
 
 pub use cursor::Cursor;
+pub use demand::Demand;
 pub use engine::{Memory, Storage};
 pub use event::{Event, Filter, Message};
 pub use push::PushGateways;
@@ -103,7 +105,8 @@ pub trait Cluster: Send + Sync + 'static {
 /// A node's event log.
 pub struct Events {
     log: Log,
-    is_recording: Arc<AtomicBool>,
+    demand: Mutex<Demand>,
+    needs_reports: Arc<AtomicBool>,
     /// Notified when recording starts.
     started: Notify,
     cluster: Box<dyn Cluster>,
@@ -117,24 +120,27 @@ pub struct Events {
     lags: Mutex<BTreeMap<String, Duration>>,
     streams: AtomicUsize,
     stopping: watch::Sender<bool>,
-    opened: Instant,
+    /// When the log was opened, if the former process was recording.
+    resumed: Option<Instant>,
 }
 
 impl Events {
-    /// Opens the log. Keeps `is_recording` up to date for code that reports events. Blocks.
+    /// Opens the log. Keeps `needs_reports` at [`Demand::needs_reports`], for call processing. Blocks.
     ///
     /// # Errors
     /// The directory exists but cannot be used.
     pub fn open(
         storage: Storage,
-        is_recording: Arc<AtomicBool>,
+        needs_reports: Arc<AtomicBool>,
         cluster: Box<dyn Cluster>,
     ) -> Result<Arc<Self>, Error> {
         let log = Log::open(storage)?;
-        is_recording.store(log.subscriptions().is_recording, Ordering::Relaxed);
+        let was_recording = log.subscriptions().is_recording;
+        needs_reports.store(was_recording, Ordering::Relaxed);
         Ok(Arc::new(Self {
             log,
-            is_recording,
+            demand: Mutex::new(if was_recording { Demand::ALL } else { Demand::default() }),
+            needs_reports,
             started: Notify::new(),
             cluster,
             reachable: Mutex::default(),
@@ -144,7 +150,7 @@ impl Events {
             lags: Mutex::default(),
             streams: AtomicUsize::new(0),
             stopping: watch::Sender::new(false),
-            opened: Instant::now(),
+            resumed: was_recording.then(Instant::now),
         }))
     }
 
@@ -178,11 +184,25 @@ impl Events {
     /// Whether events are being recorded, which is the case while the cluster has a subscriber.
     #[must_use]
     pub fn is_recording(&self) -> bool {
-        self.is_recording.load(Ordering::Relaxed)
+        self.demand() != Demand::default()
     }
 
-    fn set_recording(&self, is_recording: bool) {
-        if !self.is_recording.swap(is_recording, Ordering::Relaxed) && is_recording {
+    /// The types that have a subscriber.
+    #[must_use]
+    pub fn demand(&self) -> Demand {
+        *self.demand.lock()
+    }
+
+    fn set_demand(&self, subscriptions: &mut log::Subscriptions, demand: Demand) {
+        subscriptions.is_recording = demand != Demand::default();
+        if subscriptions.is_recording && demand != Demand::ALL {
+            subscriptions.partial_until = u64::MAX;
+        } else if subscriptions.partial_until == u64::MAX {
+            subscriptions.partial_until = supervise::now().wall.0;
+        }
+        let former = std::mem::replace(&mut *self.demand.lock(), demand);
+        self.needs_reports.store(demand.needs_reports(), Ordering::Relaxed);
+        if former == Demand::default() && subscriptions.is_recording {
             self.started.notify_waiters();
         }
     }
@@ -207,11 +227,11 @@ impl Events {
             }
         }
         let was_recording = subscriptions.is_recording;
-        subscriptions.is_recording = !webhooks.is_empty()
-            || now.0 < subscriptions.wanted_until
-            || was_recording && self.opened.elapsed() < STARTUP;
+        let may_have_stream =
+            now.0 < subscriptions.wanted_until || self.resumed.is_some_and(|at| at.elapsed() < STARTUP);
+        let demand = if may_have_stream { Demand::ALL } else { Demand::of(webhooks.iter().map(|it| &**it)) };
+        self.set_demand(&mut subscriptions, demand);
         let stops = was_recording && !subscriptions.is_recording;
-        self.set_recording(subscriptions.is_recording);
         drop(subscriptions);
         *self.webhooks.lock() = webhooks;
         if stops { self.log.interrupt(now) } else { Ok(()) }
@@ -303,8 +323,8 @@ impl Events {
         let until = until.min((now + LINGER.as_secs() * 1000).next_multiple_of(60_000));
         let mut subscriptions = self.log.subscriptions();
         if until > now.max(subscriptions.wanted_until) {
-            (subscriptions.wanted_until, subscriptions.is_recording) = (until, true);
-            self.set_recording(true);
+            subscriptions.wanted_until = until;
+            self.set_demand(&mut subscriptions, Demand::ALL);
         }
     }
 

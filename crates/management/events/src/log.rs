@@ -55,6 +55,9 @@ pub(crate) struct Subscriptions {
     pub(crate) is_recording: bool,
     /// Until when an event stream may resume, and so events must be recorded, in Unix milliseconds.
     pub(crate) wanted_until: u64,
+    /// Until when only the webhooks' types were recorded, in Unix milliseconds; `u64::MAX` while that lasts.
+    #[serde(default)]
+    pub(crate) partial_until: u64,
     /// Per webhook, the position up to which all events are delivered.
     pub(crate) delivered: BTreeMap<String, Cursor>,
     /// The last table revision that has an event.

@@ -17,8 +17,9 @@ pub struct Subscription {
     events: Arc<Events>,
     filter: Filter,
     cursor: Cursor,
-    /// The subscriber has read from an origin that no node has any more, and has not got its `gap` yet.
-    has_lost_origin: bool,
+    /// The subscriber has yet to learn that it missed events: its cursor names an origin that no node has any more, or is
+    /// from a time when not all types were recorded.
+    has_gap: bool,
     changed: watch::Receiver<()>,
 }
 
@@ -34,17 +35,13 @@ impl Events {
         self.blocking(|events| events.log.save()).await?;
         self.streams.fetch_add(1, Ordering::Relaxed);
         let heads = self.log.heads();
+        let partial_until = self.log.subscriptions().partial_until;
+        let lacks_types = cursor.as_ref().is_some_and(|cursor| time_of(cursor).0 < partial_until);
         let mut cursor = cursor.unwrap_or_else(|| heads.clone());
         let origins = cursor.0.len();
         cursor.0.retain(|origin, _| !has_all || heads.of(origin).is_some());
-        let has_lost_origin = cursor.0.len() < origins;
-        Ok(Subscription {
-            events: Arc::clone(self),
-            filter,
-            cursor,
-            has_lost_origin,
-            changed: self.log.changed.subscribe(),
-        })
+        let has_gap = lacks_types || cursor.0.len() < origins;
+        Ok(Subscription { events: Arc::clone(self), filter, cursor, has_gap, changed: self.log.changed.subscribe() })
     }
 }
 
@@ -58,7 +55,7 @@ impl Subscription {
     /// Waits for the next messages, each with the position after it. `None` once the node stops or its log fails; the
     /// subscriber should then resume on another node. Cancel-safe.
     pub async fn next(&mut self) -> Option<Vec<(Cursor, Message)>> {
-        if std::mem::take(&mut self.has_lost_origin) {
+        if std::mem::take(&mut self.has_gap) {
             return Some(vec![(self.cursor.clone(), Message::gap(supervise::now().wall))]);
         }
         let mut stopping = self.events.stopping.subscribe();
@@ -107,5 +104,9 @@ impl Drop for Subscription {
 
 /// The message for a gap that ends at this position.
 pub(crate) fn gap(until: &Cursor) -> Message {
-    Message::gap(Wall(until.0.values().max().map_or(0, |sequence| sequence / 1000)))
+    Message::gap(time_of(until))
+}
+
+fn time_of(cursor: &Cursor) -> Wall {
+    Wall(cursor.0.values().max().map_or(0, |sequence| sequence / 1000))
 }

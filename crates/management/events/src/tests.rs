@@ -137,3 +137,29 @@ async fn stream_that_resumes_after_the_loss_of_all_disks_gets_one_gap() {
     let mut resumed = events.subscribe(Filter::default(), Some(stream.cursor().clone())).await.expect("opens");
     assert_eq!(next(&mut resumed).await, ["a"]);
 }
+
+#[tokio::test]
+async fn a_webhook_asks_only_for_its_types_and_an_older_cursor_gets_a_gap() {
+    let (folder, network) = (TempDir::new().expect("made"), Network::default());
+    let events = start(&folder, &network, 0);
+    let webhook = schema::Webhook {
+        name: "balances".into(),
+        url: "http://127.0.0.1/".into(),
+        secret: None,
+        events: vec![EventType::BalanceLow],
+        account: None,
+        push: Vec::new(),
+    };
+    events.configure(vec![Arc::new(webhook)]).expect("configured");
+    let demand = events.demand();
+    assert!(demand.has(EventType::BalanceLow) && !demand.needs_cdrs() && !demand.needs_reports());
+
+    let mut resumed = events.subscribe(Filter::default(), Some(events.heads())).await.expect("opens");
+    assert_eq!(events.demand(), crate::Demand::ALL);
+    assert_eq!(next(&mut resumed).await, ["gap"]);
+    events.publish(&[event("a")]).expect("stored");
+    assert_eq!(next(&mut resumed).await, ["a"]);
+    let mut again = events.subscribe(Filter::default(), Some(resumed.cursor().clone())).await.expect("opens");
+    events.publish(&[event("b")]).expect("stored");
+    assert_eq!(next(&mut again).await, ["b"]);
+}

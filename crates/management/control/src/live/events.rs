@@ -25,9 +25,9 @@ pub(super) fn open(
     policy: Arc<Policy>,
 ) -> Result<Arc<Events>, events::Error> {
     let parts = Arc::clone(node.parts());
-    let is_recording = Arc::clone(&parts.feed.is_on);
+    let needs_reports = Arc::clone(&parts.feed.is_on);
     let members = Members { peers: Peers::new(Arc::clone(&parts)), parts, history, policy };
-    Events::open(storage, is_recording, Box::new(members))
+    Events::open(storage, needs_reports, Box::new(members))
 }
 
 /// The services that record and deliver events.

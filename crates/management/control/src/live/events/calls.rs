@@ -32,19 +32,22 @@ const EGRESS: &[&str] = &["egress_account", "egress_trunk", "egress_call_id", "c
 const CALLER_OUT: &[&str] = &["caller_out"];
 const PLACE: &[&str] = &["node", "site"];
 
-/// The call events that a CDR row implies, in order.
-pub(super) fn implied(row: &Columns, stage: Stage) -> Vec<Event> {
-    let is_final = column(row, "final") == "true";
-    let mut events = vec![of_call(row, stage, EventType::CallStarted, ("started", STARTED))];
-    events.extend(matches!(column(row, "emergency"), "call" | "test").then(|| emergency(row)));
-    if is_final && !column(row, "answered").is_empty() {
-        events.push(of_call(row, stage, EventType::CallAnswered, ("answered", ANSWERED)));
-    }
-    if stage == Stage::Written {
-        events.extend(is_final.then(|| of_call(row, stage, EventType::CallEnded, ("ended", ENDED))));
-        events.push(written(row));
-    }
-    events
+/// The call events that a CDR row implies, in order. Only those are built whose type `is_wanted` for the call.
+pub(super) fn implied(row: &Columns, stage: Stage, is_wanted: impl Fn(EventType, &str) -> bool) -> Vec<Event> {
+    let (is_final, is_written) = (column(row, "final") == "true", stage == Stage::Written);
+    let is_wanted = |kind| is_wanted(kind, column(row, "call_id"));
+    let event = |has_happened: bool, kind, columns| {
+        (has_happened && is_wanted(kind)).then(|| of_call(row, stage, kind, columns))
+    };
+    let is_emergency = matches!(column(row, "emergency"), "call" | "test");
+    let events = [
+        event(true, EventType::CallStarted, ("started", STARTED)),
+        (is_emergency && is_wanted(EventType::CallEmergency)).then(|| emergency(row)),
+        event(is_final && !column(row, "answered").is_empty(), EventType::CallAnswered, ("answered", ANSWERED)),
+        event(is_final && is_written, EventType::CallEnded, ("ended", ENDED)),
+        (is_written && is_wanted(EventType::CdrWritten)).then(|| written(row)),
+    ];
+    events.into_iter().flatten().collect()
 }
 
 fn of_call(row: &Columns, stage: Stage, kind: EventType, (time, common): (&str, &[&str])) -> Event {
@@ -128,7 +131,8 @@ mod tests {
                 ("final", "true"),
             ];
             let row: Columns = common.iter().chain(leg).map(|&(name, value)| (name.into(), value.into())).collect();
-            let views = Value::from_iter(implied(&row, Stage::Written).iter().map(|it| json!(it)["views"].take()));
+            let views =
+                Value::from_iter(implied(&row, Stage::Written, |_, _| true).iter().map(|it| json!(it)["views"].take()));
             assert!(views.to_string().contains("acme") && !views.to_string().contains(secret), "{views}");
         }
     }

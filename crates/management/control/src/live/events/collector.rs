@@ -24,7 +24,7 @@ use switch::feed::{BindingChange, Report};
 
 /// The interval at which new events are collected. Each collection that finds an event takes one disk sync.
 const EVERY: Duration = Duration::from_millis(50);
-/// The polling interval while no events are recorded, because there is no subscriber.
+/// The polling interval while nothing subscribes to the events of calls or registrations.
 const IDLE: Duration = Duration::from_millis(200);
 /// The delay before collecting events again after a failure.
 const RETRY: Duration = Duration::from_secs(1);
@@ -50,8 +50,9 @@ async fn run(mut state: State<(Collector, Backlog<Report>)>) {
         };
         let collected;
         (collected, state) = supervise::blocking(collect).await;
+        let (demand, is_idle) = (local.events.demand(), collected.is_ok() && state.0.idle_revision.is_some());
         let pause = match collected {
-            Ok(()) if local.events.is_recording() => EVERY,
+            Ok(()) if demand.needs_cdrs() || demand.needs_reports() => EVERY,
             Ok(()) => supervise::until_tick(IDLE),
             Err(error) => {
                 tracing::error!(%error, "events: failed to write to the event log; only call and table events are retried");
@@ -59,6 +60,9 @@ async fn run(mut state: State<(Collector, Backlog<Report>)>) {
             }
         };
         tokio::time::sleep(pause).await;
+        while is_idle && state.0.stays_idle() {
+            tokio::time::sleep(supervise::until_tick(IDLE)).await;
+        }
     }
 }
 
@@ -70,7 +74,7 @@ struct Collector {
     unannounced: Option<(u64, u64)>,
     /// A position in the CDR log, and the sequence number of the event that must be replicated before it is committed.
     uncommitted: Option<(u64, u64)>,
-    /// The position of the next CDR row, as of the last check at which events were not being recorded. Recording starts
+    /// The position of the next CDR row, as of the last check at which no event needed the CDRs. Reading starts
     /// there, so that it misses no row written between two checks.
     first_row: u64,
     /// The table revision as of the last check at which events were not being recorded; `None` while recording.
@@ -96,6 +100,16 @@ impl Collector {
         }
     }
 
+    /// Moves on without the disk, and so without another thread, if there is still no subscriber.
+    fn stays_idle(&mut self) -> bool {
+        let (next_row, view) = (self.local.parts.cdr.next_row(), self.local.parts.tables.view());
+        let is_idle = view.tables().webhooks().is_empty() && !self.local.events.is_recording();
+        if is_idle {
+            (self.first_row, self.idle_revision) = (next_row, Some(view.revision));
+        }
+        is_idle
+    }
+
     fn collect(&mut self, reports: &mut Backlog<Report>) -> Result<(), Failure> {
         let local = Arc::clone(&self.local);
         let (parts, events) = (&local.parts, &local.events);
@@ -104,13 +118,17 @@ impl Collector {
         if parts.tables.is_whole() {
             events.configure(view.tables().webhooks().values().filter(|row| row.push.is_empty()).cloned().collect())?;
         }
-        if !events.is_recording() {
-            (self.first_row, self.idle_revision, self.uncommitted) = (next_row, Some(view.revision), None);
-            self.unannounced = None;
+        if events.demand().needs_cdrs() {
+            self.cdrs.open(self.first_row)?;
+        } else {
+            (self.first_row, self.uncommitted, self.unannounced) = (next_row, None, None);
             self.recordings.forget_located();
-            return Ok(self.cdrs.close()?);
+            self.cdrs.close()?;
         }
-        self.cdrs.open(self.first_row)?;
+        if !events.is_recording() {
+            self.idle_revision = Some(view.revision);
+            return Ok(());
+        }
         if let Some(revision) = self.idle_revision.take() {
             events.set_revision(revision);
         }
@@ -118,7 +136,7 @@ impl Collector {
         self.unpublished.clear();
         // CDRs are read first and published last, so that they follow their calls' reports.
         let rows = self.cdrs.read(CDRS)?;
-        let written: Vec<Event> = rows.iter().flat_map(|row| calls::implied(row, Stage::Written)).collect();
+        let written: Vec<Event> = rows.iter().flat_map(|row| self.implied(row, Stage::Written)).collect();
         let mut bindings = 0;
         let convert = |report: Report| {
             bindings += u64::from(matches!(report, Report::Binding { .. }));
@@ -143,10 +161,25 @@ impl Collector {
         Ok(self.revisions(view.revision)?)
     }
 
+    /// The events of a row that have a subscriber, and that the log lacks.
+    fn implied(&self, row: &cdr_log::read::Columns, stage: Stage) -> Vec<Event> {
+        let (events, demand) = (&self.local.events, self.local.events.demand());
+        let may_repeat = |kind| {
+            matches!(
+                (kind, stage),
+                (EventType::CallStarted, Stage::Answered | Stage::Written) | (EventType::CallAnswered, Stage::Written)
+            )
+        };
+        let is_known =
+            |kind, call: &str| may_repeat(kind) && events.knows(&Event::id_of(kind, call, "")).unwrap_or(false);
+        calls::implied(row, stage, |kind, call| demand.has(kind) && !is_known(kind, call))
+    }
+
     fn reported(&self, report: Report) -> Vec<Event> {
         match report {
-            Report::Offered(row) => calls::implied(&self.cdrs.columns(*row), Stage::Offered),
-            Report::Answered(row) => calls::implied(&self.cdrs.columns(*row), Stage::Answered),
+            Report::Offered(_) | Report::Answered(_) if !self.local.events.demand().needs_live_calls() => Vec::new(),
+            Report::Offered(row) => self.implied(&self.cdrs.columns(*row), Stage::Offered),
+            Report::Answered(row) => self.implied(&self.cdrs.columns(*row), Stage::Answered),
             Report::Action(call, action, at) => vec![calls::of_action(&call.to_string(), &action, at)],
             Report::Binding { aor, change, at } => vec![self.binding(&aor, &change, at)],
         }
