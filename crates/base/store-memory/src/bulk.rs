@@ -5,6 +5,7 @@ use std::marker::PhantomData;
 
 thread_local! {
     static IS_BULK: Cell<bool> = const { Cell::new(false) };
+    static IS_IN_SCOPE: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Whether this thread is doing bulk work. It does not allocate.
@@ -20,23 +21,28 @@ pub fn set(is_bulk: bool) {
     IS_BULK.set(is_bulk);
 }
 
-/// Marks this thread's work until the result is dropped, which also returns the freed memory to the kernel.
+/// Marks this thread's work until the result is dropped. The outermost scope then returns the freed memory to the
+/// kernel, so that the steps of one job reuse it.
 #[must_use]
 pub fn enter() -> Scope {
-    Scope { was_bulk: IS_BULK.replace(true), _on_one_thread: PhantomData }
+    Scope { was_bulk: IS_BULK.replace(true), is_nested: IS_IN_SCOPE.replace(true), _on_one_thread: PhantomData }
 }
 
 /// The result of [`enter`].
 #[derive(Debug)]
 pub struct Scope {
     was_bulk: bool,
+    is_nested: bool,
     _on_one_thread: PhantomData<*const ()>,
 }
 
 impl Drop for Scope {
     fn drop(&mut self) {
         set(self.was_bulk);
-        return_free_pages();
+        if !self.is_nested {
+            IS_IN_SCOPE.set(false);
+            return_free_pages();
+        }
     }
 }
 

@@ -147,7 +147,10 @@ pub(crate) fn decode(bytes: &[u8], needed: &[Needed<'_>]) -> Result<Vec<(u16, Cd
 }
 
 pub(crate) fn deflate(pieces: &[Vec<u8>]) -> Result<Vec<u8>> {
-    let (mut encoder, mut run) = (DeflateEncoder::new(Vec::new(), Compression::new(4)), 0);
+    // Its tables are larger than a block, and each new one would be mapped and faulted in.
+    static SPARE: parking_lot::Mutex<Option<DeflateEncoder<Vec<u8>>>> = parking_lot::Mutex::new(None);
+    let spare = SPARE.lock().take();
+    let (mut encoder, mut run) = (spare.unwrap_or_else(|| DeflateEncoder::new(Vec::new(), Compression::new(4))), 0);
     for piece in pieces {
         if run >= RUN_BYTES {
             encoder.flush().map_err(failed)?;
@@ -156,7 +159,9 @@ pub(crate) fn deflate(pieces: &[Vec<u8>]) -> Result<Vec<u8>> {
         encoder.write_all(piece).map_err(failed)?;
         run += piece.len();
     }
-    encoder.finish().map_err(failed)
+    let deflated = encoder.reset(Vec::new()).map_err(failed)?;
+    *SPARE.lock() = Some(encoder);
+    Ok(deflated)
 }
 
 pub(crate) fn inflate(bytes: &[u8]) -> Result<Vec<u8>> {

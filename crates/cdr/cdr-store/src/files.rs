@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 const PROGRESS: &str = "csv-loaded";
 /// The contents of [`PROGRESS`] once all files are loaded.
 const ALL: &str = "all";
-const BATCH_ROWS: usize = 2_000;
+const BATCH_ROWS: usize = crate::day::SEGMENT_ROWS;
 /// The decimal places of a charge in a CDR file.
 const AMOUNT_DECIMALS: usize = 6;
 /// The file with the latest status change time among the added files that are loaded, in nanoseconds since 1970.

@@ -177,21 +177,41 @@ impl History {
 
 impl Sink for History {
     fn write(&mut self, rows: &[Cdr]) -> Result<Vec<Rejected>> {
-        let (mut rejected, mut batch, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let (mut rejected, mut storable) = (Vec::new(), Vec::new());
         for (index, row) in rows.iter().enumerate() {
             if is_storable(row) {
-                bytes += row.values().map(|value| value.len() + 2).sum::<usize>();
-                batch.push(row.clone());
+                storable.push(row);
             } else {
                 rejected.push(Rejected { index, reason: "the row has no `id` or no valid `ended`".to_owned() });
             }
-            if !batch.is_empty() && (bytes >= APPEND_BYTES || index + 1 == rows.len()) {
-                self.0.write(&Request::Append(Rows::new(&std::mem::take(&mut batch))), false)?;
-                bytes = 0;
+        }
+        let (node, requests) = (&self.0, std::cell::LazyCell::new(|| append_requests(&storable)));
+        let deliver = |member| {
+            if member == node.cluster.me() && node.options.is_on {
+                return node.append(&*node.database()?, storable.iter().copied()).map(|()| Reply::Done);
             }
+            let mut replies = requests.iter().map(|request| node.ask(member, request, TIMEOUT));
+            replies.find(|reply| !matches!(reply, Ok(Reply::Done))).unwrap_or(Ok(Reply::Done))
+        };
+        if !storable.is_empty() {
+            node.write_by(deliver, false)?;
         }
         Ok(rejected)
     }
+}
+
+/// Encodes rows for other nodes.
+fn append_requests(rows: &[&Cdr]) -> Vec<Request> {
+    let mut bytes = 0;
+    let is_last = |row: &&Cdr| {
+        bytes += row.values().map(|value| value.len() + 2).sum::<usize>();
+        let is_full = bytes >= APPEND_BYTES;
+        if is_full {
+            bytes = 0;
+        }
+        is_full
+    };
+    rows.split_inclusive(is_last).map(|rows| Request::Append(Rows::new(rows.iter().copied()))).collect()
 }
 
 impl Store for History {
@@ -272,9 +292,13 @@ impl Node {
     /// Sends a change to two nodes: the holders, or other nodes in place of holders that fail. One node suffices if all
     /// others are down, so that the last node's rows can still be searched.
     fn write(&self, request: &Request, needs_holders: bool) -> Result<()> {
+        self.write_by(|member| self.ask(member, request, TIMEOUT), needs_holders)
+    }
+
+    fn write_by(&self, deliver: impl Fn(u64) -> Result<Reply>, needs_holders: bool) -> Result<()> {
         let (mut copies, mut failure) = (0, None);
         for member in self.stores().into_iter().filter(|member| !member.is_down) {
-            match self.ask(member.id, request, TIMEOUT) {
+            match deliver(member.id) {
                 Ok(Reply::Off) => {}
                 Ok(_) => copies += 1,
                 Err(error) if needs_holders => return Err(error),
@@ -351,7 +375,7 @@ impl Node {
         };
         Ok(match request {
             Request::Status => Reply::Status(self.status(&database)),
-            Request::Append(rows) => self.append(&database, rows).map(|()| Reply::Done)?,
+            Request::Append(rows) => self.append(&database, &rows.decode()?).map(|()| Reply::Done)?,
             Request::Read(DayCopy { day, copy, rows }) => {
                 let (rows, next) = database.rows_from(*day, *copy, *rows)?;
                 Reply::Rows(Rows::new(&rows), next)
@@ -378,11 +402,11 @@ impl Node {
         })
     }
 
-    fn append(&self, database: &Database, rows: &Rows) -> Result<()> {
-        let (mut rows, first_day) = (rows.decode()?, self.first_day());
-        rows.retain(|row| day_of(row.ended()) >= first_day);
+    fn append<'r>(&self, database: &Database, rows: impl IntoIterator<Item = &'r Cdr>) -> Result<()> {
+        let first_day = self.first_day();
+        let rows = rows.into_iter().filter(|row| day_of(row.ended()) >= first_day);
         // After a failed write, RocksDB accepts no more until it is opened again.
-        database.append(&rows).inspect_err(|_| *self.database.lock() = None)
+        database.append(rows).inspect_err(|_| *self.database.lock() = None)
     }
 
     fn status(&self, database: &Database) -> Status {

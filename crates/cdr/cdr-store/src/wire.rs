@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Rows(#[serde(with = "proto::legacy::query::as_base64")] Bytes);
 
 impl Rows {
-    pub(crate) fn new(rows: &[Cdr]) -> Self {
-        Self(block::pack(&rows.iter().collect::<Vec<_>>()).into())
+    pub(crate) fn new<'r>(rows: impl IntoIterator<Item = &'r Cdr>) -> Self {
+        Self(block::pack(&Vec::from_iter(rows)).into())
     }
 
     pub(crate) fn decode(&self) -> Result<Vec<Cdr>> {

@@ -6,6 +6,7 @@ use crate::column::Column;
 use crate::row::Cdr;
 use rating::Role;
 use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
 use std::ops::AddAssign;
 
 /// The Q.850 causes of unanswered attempts for which the network did its job (ITU-T E.425): the called party was busy,
@@ -17,7 +18,7 @@ const CALL_REJECTED: u64 = 21;
 const NETWORK_REFUSALS: [u64; 4] = [401, 402, 403, 407];
 
 /// The values by which facts are filtered and grouped. An unknown or ungrouped value is empty.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Key {
     /// The paying account.
     pub payer: String,
@@ -31,6 +32,24 @@ pub struct Key {
     pub destination: String,
     /// The currency of the amounts.
     pub currency: String,
+}
+
+/// By field. Most are empty, and a vectorised `memcmp` is very slow on the dangling pointer of an empty string.
+impl Ord for Key {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let [ours, theirs] = [self, other].map(|key| {
+            [&key.payer, &key.ingress_trunk, &key.vendor, &key.egress_trunk, &key.destination, &key.currency]
+        });
+        let compare =
+            |(a, b): (&String, &String)| if a.is_empty() || b.is_empty() { a.len().cmp(&b.len()) } else { a.cmp(b) };
+        ours.into_iter().zip(theirs).map(compare).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
+    }
+}
+
+impl PartialOrd for Key {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 macro_rules! measures {

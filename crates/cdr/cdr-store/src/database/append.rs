@@ -15,10 +15,10 @@ use std::sync::Arc;
 
 impl Database {
     /// Durably stores the rows whose `id` is new.
-    pub(crate) fn append(&self, rows: &[Cdr]) -> Result<()> {
+    pub(crate) fn append<'r>(&self, rows: impl IntoIterator<Item = &'r Cdr>) -> Result<()> {
         let _writing = self.writing.lock();
         let erasures = Arc::clone(&self.erasures.read().0);
-        let (mut by_day, mut seen) = (BTreeMap::<u64, Vec<Cow<'_, Cdr>>>::new(), HashSet::with_capacity(rows.len()));
+        let (mut by_day, mut seen) = (BTreeMap::<u64, Vec<Cow<'_, Cdr>>>::new(), HashSet::new());
         for row in rows {
             let day = day_of(row.ended());
             if seen.insert(row.id()) && !self.has(row, day)? {
@@ -51,20 +51,16 @@ impl Database {
             let (mut state, mut batch) = (self.state(day), Batch::default());
             let room = SEGMENT_ROWS.saturating_sub(usize::try_from(state.rows - state.sealed).unwrap_or(usize::MAX));
             let (taken, rest) = rows.split_at(room.min(rows.len()));
-            if !taken.is_empty() {
-                if state.rows == 0 || state.latest.is_some() {
-                    state.latest = state.latest.max(taken.iter().map(|row| row.ended()).max());
-                }
-                state.rows += taken.len() as u64;
+            // Rows that complete a segment are not written to the tail first. Sealing needs a day that exists.
+            if taken.len() == room && state.rows > 0 {
+                self.seal_with(day, taken)?;
+            } else {
+                count(&mut state, &mut batch, taken);
                 batch.push(Change::Put(key(b't', state.rows), block::pack(taken)));
-                // RocksDB inserts a key faster next to the one before it.
-                let mut ids: Vec<_> = taken.iter().copied().map(id_key).collect();
-                ids.sort_unstable();
-                batch.extend(ids.into_iter().map(|id| Change::Put(id, Vec::new())));
                 self.commit(day, state, batch)?;
-            }
-            if taken.len() == room {
-                self.seal(day)?;
+                if taken.len() == room {
+                    self.seal(day)?;
+                }
             }
             rows = rest;
         }
@@ -73,14 +69,23 @@ impl Database {
 
     /// Turns a day's tail into a segment, with its index entries and rollups. The caller holds the write lock.
     pub(super) fn seal(&self, number: u64) -> Result<()> {
+        self.seal_with(number, &[])
+    }
+
+    /// The same, with `new` rows after the tail.
+    fn seal_with(&self, number: u64, new: &[&Cdr]) -> Result<()> {
         let _bulk = store_memory::bulk::enter();
-        let Some(day) = self.day(number)?.filter(|day| day.state.rows > day.state.sealed) else { return Ok(()) };
+        let Some(day) = self.day(number)?.filter(|day| day.state.rows > day.state.sealed || !new.is_empty()) else {
+            return Ok(());
+        };
         let (mut state, mut batch, mut tail) = (day.state, Batch::default(), Vec::new());
         day.tail_batches(0, |key, rows| {
             batch.push(Change::Delete(key.to_vec()));
             tail.extend(rows);
             Ok(())
         })?;
+        count(&mut state, &mut batch, new);
+        tail.extend(new.iter().copied().cloned());
         let times: Vec<_> = tail.iter().map(Cdr::ended).collect();
         let (earliest, latest) = times.iter().min().zip(times.iter().max()).ok_or_else(damaged)?;
         let mut rows: Vec<(u16, Cdr)> = (0..).zip(tail).collect();
@@ -113,6 +118,18 @@ impl Database {
         self.days.write().insert(day, state);
         Ok(())
     }
+}
+
+/// Counts new rows in their day's state, and stores their IDs.
+fn count(state: &mut State, batch: &mut Batch, rows: &[&Cdr]) {
+    if state.rows == 0 || state.latest.is_some() {
+        state.latest = state.latest.max(rows.iter().map(|row| row.ended()).max());
+    }
+    state.rows += rows.len() as u64;
+    // RocksDB inserts a key faster next to the one before it.
+    let mut ids: Vec<_> = rows.iter().copied().map(id_key).collect();
+    ids.sort_unstable();
+    batch.extend(ids.into_iter().map(|id| Change::Put(id, Vec::new())));
 }
 
 /// The index entries of one segment, by bucket.

@@ -77,18 +77,26 @@ impl History {
 
     /// Loads the CSV files, unless that is done, and those that were added since.
     pub(crate) fn load(&self, files: &CsvFiles) -> Result<()> {
+        let bulk = std::cell::OnceCell::new();
+        let begin = || _ = bulk.get_or_init(store_memory::bulk::enter);
         if !self.0.progress.lock().has_loaded_files {
             // Opening creates the directory, or replaces a damaged one together with its record of loaded files.
             let database = self.0.database()?;
             if !crate::files::has_loaded_files(&self.0.options.folder) {
                 database.set(KEPT_SINCE, &None::<Wall>)?;
             }
-            files.load(&self.0.options.folder, |rows| self.clone().write(rows).map(drop))?;
+            files.load(&self.0.options.folder, |rows| {
+                begin();
+                self.clone().write(rows).map(drop)
+            })?;
         }
         let (options, mut additions) = (&self.0.options, std::mem::take(&mut self.0.progress.lock().additions));
         // The times of files are not those of a simulation.
         let is_done = options.memory.is_some()
-            || files.load_added(&options.folder, &mut additions, |rows| self.add(files, rows))?;
+            || files.load_added(&options.folder, &mut additions, |rows| {
+                begin();
+                self.add(files, rows)
+            })?;
         let mut progress = self.0.progress.lock();
         (progress.has_loaded_files, progress.additions) = (is_done, additions);
         Ok(())
@@ -259,7 +267,7 @@ impl Node {
             if next <= copied {
                 return Err(unexpected());
             }
-            self.append(database, &rows)?;
+            self.append(database, &rows.decode()?)?;
             database.set_copied(theirs.day, theirs.copy, next)?;
             copied = next;
         }
