@@ -1,4 +1,4 @@
-//! Chunks of a [`schema::Change`] as JSON, each staged on every node by its own log entry.
+//! Chunks of a [`schema::Change`] as JSON and a [`RateBlock`], each staged on every node by its own log entry.
 //!
 //! Chunks are compressed if all members support it: rows of one table are similar and shrink to a fifth, and each node
 //! writes a chunk twice, to its log and to staging. A chunk with a very long row is split into parts, so that every log
@@ -7,6 +7,7 @@
 use crate::Error;
 use crate::limits;
 use crate::priority::{LowPriority, give_way};
+use crate::rate_block::RateBlock;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
@@ -23,6 +24,8 @@ use tokio::time::MissedTickBehavior;
 pub const PACKED: u32 = 3;
 /// The first inter-node protocol version that reads chunks split into parts.
 const CUT: u32 = 4;
+/// The first version that reads a [`RateBlock`].
+const RATE_BLOCK_PROTOCOL: u32 = 21;
 
 /// The first byte of a compressed chunk. JSON never starts with it.
 const MARK: u8 = 1;
@@ -112,6 +115,7 @@ pub(crate) struct Pieces<I> {
     put: I,
     delete: std::vec::IntoIter<RowKey>,
     form: Form,
+    has_rate_blocks: bool,
     /// The table features that the import must not use yet, because a leader on an older release would silently drop
     /// them.
     withheld: Withheld,
@@ -124,25 +128,43 @@ pub(crate) struct Pieces<I> {
 impl<I: Iterator<Item = Row>> Pieces<I> {
     pub(crate) fn new(put: I, delete: Vec<RowKey>, cluster: &Cluster) -> Self {
         let (form, withheld) = (Form::of(cluster), Withheld::from(cluster));
-        Self { put, delete: delete.into_iter(), form, withheld, number: 0, parts: VecDeque::new(), rows: 0 }
+        let has_rate_blocks = cluster.members().values().all(|member| member.protocol >= RATE_BLOCK_PROTOCOL);
+        Self {
+            put,
+            delete: delete.into_iter(),
+            form,
+            has_rate_blocks,
+            withheld,
+            number: 0,
+            parts: VecDeque::new(),
+            rows: 0,
+        }
     }
 
     /// Encodes the next chunk, if any rows remain.
     fn fill(&mut self) -> Result<(), Error> {
         let (mut json, mut last) = (b"{\"put\":[".to_vec(), None);
-        while json.len() < self.form.length()
+        let (mut rates, empty) = (RateBlock::default(), json.len());
+        while json.len() + rates.size() < self.form.length()
             && let Some(row) = self.put.next()
         {
             give_way();
             self.withheld.check([&row], None).map_err(Error::Refused)?;
             limits::check_rows([&row], None)?;
-            push(&mut json, last.is_some(), &row)?;
+            if self.has_rate_blocks
+                && let Row::Rate(rate) = &row
+            {
+                rates.push(rate)?;
+            } else {
+                let follows = json.len() > empty;
+                push(&mut json, follows, &row)?;
+            }
             self.rows += 1;
             last = Some(row);
         }
         json.extend_from_slice(b"],\"delete\":[");
         let mut deletes = false;
-        while json.len() < self.form.length()
+        while json.len() + rates.size() < self.form.length()
             && let Some(key) = self.delete.next()
         {
             give_way();
@@ -153,6 +175,7 @@ impl<I: Iterator<Item = Row>> Pieces<I> {
         if last.is_none() && !deletes {
             return Ok(());
         }
+        rates.append_to(&mut json);
         self.parts = self.form.write(json);
         match (self.parts.front(), last) {
             // Only chunks for an older release are not split.
@@ -190,8 +213,7 @@ impl<I: Iterator<Item = Row>> Iterator for Pieces<I> {
 
 /// The most chunks of an import in flight at once. Several are needed to cover the latency between distant sites.
 pub(crate) const UNDER_WAY: usize = 24;
-/// The interval between the chunks of an import, which leaves CPU time for calls. A million rates take about four
-/// seconds.
+/// The interval between the chunks of an import, which leaves CPU time for calls.
 const PACE: Duration = Duration::from_millis(8);
 
 type Piece = Result<Staged, Error>;

@@ -7,14 +7,15 @@
 //! two such threads on one CPU can owe each other up to a slice, and call threads wait while that is repaid.
 //!
 //! Even so, a thread that has just exceeded its share is skipped until the next scheduler tick. The work therefore
-//! [yields](give_way) more often than that. It sleeps briefly even if no thread is waiting, so that one that wakes up
-//! finds the CPU free.
+//! [yields](give_way) more often than that. While the node has calls, it sleeps briefly even if no thread is waiting,
+//! so that one that wakes up finds the CPU free.
 
 #![allow(unsafe_code, reason = "sched_setattr has no safe form in the library")]
 
 use rustix::process::{Pid, getpriority_process, setpriority_process};
 use std::cell::Cell;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// The nice value for background work (setpriority(2)). Other threads have 0, or the process's initial value.
@@ -33,9 +34,18 @@ thread_local! {
     static LAST: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
-/// A yield point for long work. Sleeps briefly if this thread has low priority and has run for a while.
+static HAS_CALLS: AtomicBool = AtomicBool::new(false);
+
+/// Tells background work whether this process has calls or SIP requests to pause for.
+pub fn set_has_calls(has_calls: bool) {
+    HAS_CALLS.store(has_calls, Ordering::Relaxed);
+}
+
+/// A yield point for long work. Sleeps briefly if there are calls, and this thread has run at low priority for a while.
 pub fn give_way() {
-    give_way_by(|| std::thread::sleep(PAUSE));
+    if HAS_CALLS.load(Ordering::Relaxed) {
+        give_way_by(|| std::thread::sleep(PAUSE));
+    }
 }
 
 fn give_way_by(pause: impl FnOnce()) {

@@ -24,6 +24,7 @@ pub(crate) struct Publisher {
     kept: usize,
     cluster: ArcSwap<Cluster>,
     cluster_version: watch::Sender<u64>,
+    pub(crate) view_changed: watch::Sender<()>,
 }
 
 impl Publisher {
@@ -37,6 +38,7 @@ impl Publisher {
             kept: kept.max(1),
             cluster: ArcSwap::new(cluster),
             cluster_version,
+            view_changed: watch::Sender::new(()),
         }
     }
 
@@ -52,6 +54,7 @@ impl Publisher {
         metrics::gauge!("tandem_table_revision").set(view.revision as f64);
         let old = self.current.swap(view);
         self.retired.lock().push(old);
+        self.view_changed.send_replace(());
     }
 
     pub(crate) fn history(&self) -> Vec<RevisionInfo> {

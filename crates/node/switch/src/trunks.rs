@@ -111,6 +111,8 @@ pub struct Trunks {
     pub(crate) loops: Arc<::call::Loops>,
     unsent_observations: parking_lot::Mutex<Vec<routing::health::Observation>>,
     last_report: measuring::LastReport,
+    /// Keeps the supervisor reporting to the other nodes.
+    pub(crate) has_calls: tokio::sync::Notify,
     /// How the calls of each customer have ended their setup.
     pub customers: Customers,
     /// The outages that this node has observed.
@@ -175,6 +177,7 @@ impl Trunks {
             loops: Arc::default(),
             unsent_observations: Default::default(),
             last_report: measuring::LastReport::default(),
+            has_calls: Default::default(),
             customers: Customers::default(),
             outages: Outages::default(),
             emergency_calls: EmergencyCalls::default(),

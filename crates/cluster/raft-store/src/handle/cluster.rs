@@ -19,6 +19,12 @@ impl Handle {
         self.shared.core.replica.publisher.cluster()
     }
 
+    /// Reports each new [`Handle::view`].
+    #[must_use]
+    pub fn view_watch(&self) -> watch::Receiver<()> {
+        self.shared.core.replica.publisher.view_changed.subscribe()
+    }
+
     /// Watches the [`Cluster::version`] of the state returned by [`Handle::cluster`].
     #[must_use]
     pub fn cluster_watch(&self) -> watch::Receiver<u64> {

@@ -4,6 +4,7 @@ use crate::Error;
 use crate::command::RequestId;
 use crate::piece::Joiner;
 use crate::priority::give_way;
+use crate::rate_block;
 use crate::store::{Batch, Engine, Family};
 use schema::{Change, Row, RowKey, Tables};
 use schema::{Deck, PlanHead};
@@ -80,11 +81,12 @@ impl Imports {
 /// must all be stored.
 pub(crate) fn heads(engine: &Engine, import: RequestId, pieces: u32) -> Result<Change, Error> {
     let mut heads = Change::default();
-    each::<Heads>(engine, import, pieces, may_have_heads, |piece| {
+    each::<Heads>(engine, import, pieces, may_have_heads, |piece, _| {
         heads.delete.extend(piece.delete);
         heads
             .put
             .extend(piece.put.into_iter().filter_map(|head| head.deck.map(Row::Deck).or(head.plan.map(Row::Plan))));
+        Ok(())
     })?;
     Ok(heads)
 }
@@ -105,11 +107,13 @@ pub(crate) fn filled(
         import,
         pieces,
         |_| true,
-        |piece| {
-            for row in piece.put {
+        |piece, rates| {
+            let mut put = |row| {
                 give_way();
                 tables.put(row);
-            }
+            };
+            piece.put.into_iter().for_each(&mut put);
+            rate_block::read(rates, |rate| put(Row::Rate(rate.into())))
         },
     )?;
     Ok(tables)
@@ -121,13 +125,13 @@ fn may_have_heads(json: &[u8]) -> bool {
     !json.ends_with(br#","delete":[]}"#) || has(br#""Deck""#) || has(br#""Plan""#)
 }
 
-/// Passes those of an import's first `pieces` chunks whose JSON `is_wanted` to `take`, in order.
+/// Passes those of an import's first `pieces` chunks whose JSON `is_wanted` to `take`, in order, with their rate blocks.
 fn each<P: DeserializeOwned>(
     engine: &Engine,
     import: RequestId,
     pieces: u32,
     is_wanted: fn(&[u8]) -> bool,
-    mut take: impl FnMut(P),
+    mut take: impl FnMut(P, &[u8]) -> Result<(), String>,
 ) -> Result<(), Error> {
     let broken = |what: String| engine.broken(format!("unreadable import chunk: {what}"));
     let mut joiner = Joiner::default();
@@ -136,10 +140,11 @@ fn each<P: DeserializeOwned>(
             return Ok(false);
         }
         give_way();
-        if let Some(json) = joiner.take(value).map_err(broken)?.filter(|json| is_wanted(json)) {
+        let chunk = joiner.take(value).map_err(broken)?;
+        if let Some((json, rates)) = chunk.as_deref().map(rate_block::split).filter(|(json, _)| is_wanted(json)) {
             // Checking the whole chunk is much faster than checking each string.
-            let json = str::from_utf8(&json).map_err(|error| broken(error.to_string()))?;
-            take(serde_json::from_str(json).map_err(|error| broken(error.to_string()))?);
+            let json = str::from_utf8(json).map_err(|error| broken(error.to_string()))?;
+            take(serde_json::from_str(json).map_err(|error| broken(error.to_string()))?, rates).map_err(broken)?;
         }
         Ok(true)
     })?;

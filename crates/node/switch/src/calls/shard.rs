@@ -95,6 +95,11 @@ pub(super) async fn spawn_clock(here: Arc<Calls>, supervisor: ActorCell) -> Spaw
             }
             here.effects.media.relay.follow_lease(|| here.cluster.trusted_lease(supervise::now().mono));
             let is_busy = here.overload.tick(supervise::now().mono);
+            let has_calls = is_busy || !here.directory.is_empty();
+            raft_store::set_has_calls(has_calls);
+            if has_calls {
+                here.effects.trunks.has_calls.notify_one();
+            }
             for id in here.timers.turn(supervise::now().mono) {
                 ring(&here, id);
             }

@@ -9,10 +9,13 @@ use schema::Trunk;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often the configuration tables are checked for changed trunks. This bounds the delay until a change reaches the
+/// The shortest interval between two checks for changed trunks. This bounds the delay until a change reaches the
 /// trunks' actors and the quota that they allocate to other nodes. Local calls see a change immediately
 /// ([`super::Trunks::current`]).
 const FOLLOW: Duration = Duration::from_millis(50);
+
+/// The interval without calls or changes.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 struct Supervisor;
 
@@ -24,6 +27,7 @@ enum Follow {
 struct State {
     trunks: Arc<Trunks>,
     revision: Option<u64>,
+    _ticks: supervise::Task,
     running: FxHashMap<Arc<str>, (Arc<Trunk>, ActorRef<Ask>)>,
 }
 
@@ -42,14 +46,14 @@ impl Actor for Supervisor {
     type Arguments = Arc<Trunks>;
 
     async fn pre_start(&self, myself: ActorRef<Follow>, trunks: Arc<Trunks>) -> Result<State, ActorProcessingErr> {
-        let mut state = State { trunks, revision: None, running: FxHashMap::default() };
+        let ticks = supervise::Task::spawn(tick(Arc::clone(&trunks), trunks.tables.view_watch(), myself.clone()), drop);
+        let mut state = State { trunks, _ticks: ticks, revision: None, running: FxHashMap::default() };
         state.follow(&myself)?;
-        myself.send_after(supervise::until_tick(FOLLOW), || Follow::Look);
+
         Ok(state)
     }
 
     async fn handle(&self, myself: ActorRef<Follow>, _: Follow, state: &mut State) -> Result<(), ActorProcessingErr> {
-        myself.send_after(supervise::until_tick(FOLLOW), || Follow::Look);
         state.trunks.share_quality();
         state.trunks.share_routes();
         state.follow(&myself)
@@ -71,6 +75,20 @@ impl Actor for Supervisor {
         state.revision = None;
         Ok(())
     }
+}
+
+/// Wakes the supervisor when the tables change, and regularly while there are calls.
+async fn tick(trunks: Arc<Trunks>, mut view: tokio::sync::watch::Receiver<()>, supervisor: ActorRef<Follow>) -> String {
+    while supervisor.cast(Follow::Look).is_ok() {
+        tokio::time::sleep(supervise::until_tick(FOLLOW)).await;
+        tokio::select! {
+            biased;
+            _ = view.changed() => {}
+            () = trunks.has_calls.notified() => {}
+            () = tokio::time::sleep(supervise::until_tick(IDLE_CHECK_INTERVAL)) => {}
+        }
+    }
+    "the trunk supervisor has stopped".to_owned()
 }
 
 impl State {
