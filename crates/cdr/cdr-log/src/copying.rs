@@ -25,6 +25,8 @@ use std::time::Duration;
 
 /// How long CDR changes are collected into one batch for the replica: about the same as the disk sync interval.
 const GATHER: Duration = Duration::from_millis(50);
+/// How often the other nodes are checked while the replica is up to date.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The size limit of a batch of CDR changes in bytes, well below the inter-node message limit.
 const PART: usize = 256 << 10;
 /// The most descriptions of unmirrored files that a new replica gets, so that they fit into its last batch.
@@ -134,7 +136,9 @@ impl Actor for Copying {
 
     async fn handle(&self, myself: ActorRef<Look>, _: Look, state: &mut State) -> Result<(), ActorProcessingErr> {
         state.look().await;
-        myself.send_after(GATHER, || Look);
+        state.await_changes().await;
+        tokio::time::sleep(GATHER).await;
+        let _ = myself.send_message(Look);
         Ok(())
     }
 
@@ -151,6 +155,17 @@ impl Actor for Copying {
 impl State {
     fn outbox(&self) -> &Arc<Outbox> {
         &self.records.outbox
+    }
+
+    /// Rests while there is nothing to send.
+    async fn await_changes(&self) {
+        let is_idle = self.outbox().state().lag.is_complete() || self.cluster.replicated().members().len() == 1;
+        let heartbeat =
+            self.way.as_ref().map_or(ALIVE, |_| (self.last_sent + ALIVE).since(supervise::now().mono + GATHER));
+        if is_idle {
+            let pause = heartbeat.min(supervise::until_tick(IDLE_CHECK_INTERVAL));
+            let _ = tokio::time::timeout(pause, self.outbox().written.replication.notified()).await;
+        }
     }
 
     async fn look(&mut self) {

@@ -428,10 +428,13 @@ struct State {
     is_timer_set: bool,
     /// Pause requests waiting for the export to finish.
     holders: Vec<tokio::sync::oneshot::Sender<()>>,
+    /// The wait for the next sync, which ends with the actor.
+    next_sync: tokio::task::JoinSet<()>,
 }
 
 impl State {
-    fn publish_gauges(&self) {
+    /// Returns whether any row is pending.
+    fn publish_gauges(&self) -> bool {
         let (finished, deferred, (unreplicated, oldest)) = {
             let state = self.handle.outbox.state();
             let finished = state.log.pending();
@@ -442,6 +445,7 @@ impl State {
         metrics::gauge!("tandem_cdr_unreplicated_seconds").set(oldest.as_secs_f64());
         metrics::gauge!("tandem_cdr_pending").set(count(finished + deferred));
         metrics::gauge!("tandem_cdr_storing").set(f64::from(u8::from(self.handle.stores())));
+        finished + deferred > 0
     }
 
     /// Exports in a separate task so that syncs continue; many calls' CDRs depend on them.
@@ -493,7 +497,15 @@ impl Actor for Cdrs {
         myself.send_after(GROUP, || Tick::Sync);
         myself.send_after(booking::EVERY, || Tick::Book);
         myself.send_after(handle.file_every, || Tick::Export);
-        Ok(State { handle, ledger, held_until: None, exports: false, is_timer_set: false, holders: Vec::new() })
+        Ok(State {
+            handle,
+            ledger,
+            held_until: None,
+            exports: false,
+            is_timer_set: false,
+            holders: Vec::new(),
+            next_sync: Default::default(),
+        })
     }
 
     async fn handle(&self, myself: ActorRef<Tick>, tick: Tick, state: &mut State) -> Result<(), ActorProcessingErr> {
@@ -511,8 +523,17 @@ impl Actor for Cdrs {
                     tracing::error!(%error, "cdr: failed to sync CDRs to disk");
                     metrics::counter!("tandem_cdr_sync_failed_total").increment(1);
                 }
-                state.publish_gauges();
-                myself.send_after(GROUP, || Tick::Sync);
+                let (has_pending_rows, outbox) = (state.publish_gauges(), Arc::clone(&state.handle.outbox));
+
+                state.next_sync.spawn(async move {
+                    // The gauges of pending rows also change without a write.
+                    if !has_pending_rows {
+                        outbox.await_unsynced(GROUP).await;
+                    }
+                    tokio::time::sleep(GROUP).await;
+                    let _ = myself.send_message(Tick::Sync);
+                });
+                state.next_sync.try_join_next();
             }
             Tick::Book => {
                 state.handle.feeds.lock().iter().filter_map(Weak::upgrade).for_each(|feed| feed.publish(&outbox));

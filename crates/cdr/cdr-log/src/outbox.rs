@@ -39,6 +39,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
+use tokio::sync::Notify;
 
 /// The tolerated difference between the wall clock and [`Outbox::steady`], in milliseconds. A crash adds it to the
 /// billed time.
@@ -69,6 +70,14 @@ pub(crate) struct Outbox {
     opened: Now,
     /// When this process last wrote its heartbeat to the log, in seconds.
     pub(super) beaten: AtomicU64,
+    pub(crate) written: Arc<Written>,
+}
+
+/// Wakes the tasks that rest while nothing is written to the log.
+#[derive(Default)]
+pub(crate) struct Written {
+    pub(crate) sync: Notify,
+    pub(crate) replication: Notify,
 }
 
 /// The outbox's mutable state.
@@ -103,6 +112,7 @@ pub(crate) struct State {
     mirrored: Option<(String, String)>,
     /// The teardowns that earlier processes have left.
     left_teardowns: Vec<Vec<u8>>,
+    written: Arc<Written>,
 }
 
 /// An index of the provisional CDR rows of active calls. It has one entry per call and per transfer, so its size is
@@ -150,8 +160,10 @@ impl Outbox {
         };
         let refuses = Arc::new(AtomicBool::new(false));
         let log = Log::open(&disk, Arc::clone(&refuses))?;
+        let state = State::new(log, Lag::new(options.alone));
         let outbox = Self {
-            state: Mutex::new(State::new(log, Lag::new(options.alone))),
+            written: Arc::clone(&state.written),
+            state: Mutex::new(state),
             options,
             disk,
             forcing: Mutex::default(),
@@ -316,6 +328,7 @@ impl State {
             sink_backlog_limit: 0,
             mirrored: None,
             left_teardowns: Vec::new(),
+            written: Arc::default(),
         }
     }
 
@@ -335,6 +348,8 @@ impl State {
         if batch.0.is_empty() {
             return Ok(());
         }
+        self.written.sync.notify_one();
+        self.written.replication.notify_one();
         self.log.append(batch, |entry, changes| self.lag.note(entry, changes))
     }
 

@@ -1,5 +1,6 @@
 //! The cluster's timing constants. All nodes must agree on those of the lease, so none is configurable.
 
+use primitives::clock::Instant;
 use std::time::Duration;
 
 /// The longest lease, from the moment at which the renewal was sent. A new leader assumes that every node has one.
@@ -19,6 +20,12 @@ pub const MARGIN: Duration = Duration::from_millis(200);
 /// After this time the previous owner must have stopped anyway: either it has learnt of the move, or its lease has
 /// expired, because a renewal takes effect only on a node that knows of the move.
 pub const HANDOVER: Duration = Duration::from_millis(1200);
+
+/// The next multiple of `period`. Heartbeats and renewals that are due together share one wakeup and one TCP segment.
+pub(crate) fn next_tick(now: Instant, period: Duration) -> Instant {
+    let period = u64::try_from(period.as_micros()).unwrap_or(u64::MAX);
+    Instant::from_micros((now.as_micros() + 1).next_multiple_of(period))
+}
 
 /// The safety delays that keep two nodes from serving the same shard. All nodes must use the same values, so they are
 /// not in node.toml. A simulation shortens them to prove that it detects the resulting violations.

@@ -6,6 +6,7 @@ use crate::error::{Error, failed};
 use crate::folder::File;
 use crate::log::{HEADER, Segment};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// With less free space the disk counts as full, because CSV files could not be written.
 const LEAST_FREE: u64 = 8 << 20;
@@ -16,7 +17,23 @@ const EXTRA: u64 = 4 << 20;
 const PIECE: usize = 256 << 10;
 
 impl Outbox {
-    /// The periodic sync, run many times per second. After a disk error, it retries once per second.
+    /// Waits until an entry is unsynced, or the heartbeat is due within `lead`.
+    pub(crate) async fn await_unsynced(&self, lead: Duration) {
+        let due_ms = (self.beaten.load(Ordering::Relaxed) + 1) * 1_000;
+        let pause = Duration::from_millis(due_ms.saturating_sub(self.steady().0)).saturating_sub(lead);
+        let is_synced = || {
+            let state = self.state();
+            state.log.synced() >= state.log.present().1
+        };
+        let written = async {
+            while is_synced() {
+                self.written.sync.notified().await;
+            }
+        };
+        let _ = tokio::time::timeout(pause, written).await;
+    }
+
+    /// The group sync. After a disk error, it retries once per second.
     pub(crate) fn tick(&self) -> Result<(), Error> {
         let is_behind = self.state().log.is_behind();
         let is_due = self.beaten.load(Ordering::Relaxed) != self.steady().0 / 1_000;

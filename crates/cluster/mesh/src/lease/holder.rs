@@ -1,7 +1,7 @@
 //! The holder's side of a lease: this node's incarnation (membership period), and until when it may serve its shards.
 
 use crate::delays::Delays;
-use crate::times::{LEASE, RENEW};
+use crate::times::{LEASE, RENEW, next_tick};
 use placement::{Cluster, Liveness, NodeId};
 use primitives::clock::Instant;
 use std::collections::VecDeque;
@@ -209,7 +209,7 @@ impl Holder {
             }
             Incarnation::Running { incarnation, .. } => {
                 if let Some(to) = self.leader.filter(|_| now >= self.renew_at) {
-                    self.renew_at = now + RENEW;
+                    self.renew_at = next_tick(now, RENEW);
                     self.effects.push_back(Effect::Renew { to, stamp: now, incarnation: *incarnation });
                 }
             }

@@ -221,15 +221,17 @@ impl Peer {
 
     fn next_beat(&self) -> Instant {
         // On a grid, so that one wake-up sends the heartbeats to all peers.
-        let period = u64::try_from(SLOW_BEAT.as_micros()).unwrap_or(u64::MAX);
+
         let sent_at = self.beat_at.as_micros().saturating_sub(u64::try_from(self.pace().beat.as_micros()).unwrap_or(0));
-        let slow = Instant::from_micros((sent_at / period + 1) * period);
+        let [slow, full] =
+            [SLOW_BEAT, self.pace().beat].map(|period| crate::times::next_tick(Instant::from_micros(sent_at), period));
         match self.watch {
             Watch::Slow if self.awaited_since.is_none() => slow,
             Watch::Listening if self.state == State::Up => {
                 slow.min(self.beat_at.max(self.heard_at + self.pace().beat * 3 / 2))
             }
-            Watch::Full | Watch::Listening | Watch::Slow => self.beat_at,
+            Watch::Full => full.min(self.beat_at),
+            Watch::Listening | Watch::Slow => self.beat_at,
         }
     }
 
