@@ -19,6 +19,9 @@ pub enum Event {
         /// The index of the stream's `m=` line.
         stream: u8,
     },
+    /// Whether the kernel forwards the audio both ways, and would do so for [`crate::AFTER_CRASH`] without this process.
+    /// Sent when that changes.
+    SurvivesCrash(bool),
     /// Media timeout: no side that should send has sent RTP or RTCP for [`crate::Options::silence`]. The event repeats
     /// at that interval, in case the call ignored it while ringing.
     Silence {

@@ -6,6 +6,7 @@ use crate::event::{Event, Events, Tap};
 use crate::interfaces::Interfaces;
 use crate::lease::Lease;
 use crate::null_relay::{NullRelay, Pairs, StillSession};
+use crate::parked_ports::ParkedPorts;
 use crate::port_pool::{Pair, PortPool};
 use crate::session::MAX_STREAMS;
 use crate::slots::{Endpoint, Endpoints};
@@ -57,6 +58,7 @@ pub(crate) struct ShardState {
     pub(crate) published: Mutex<Gauges>,
     /// The sessions that have moved from this worker to an engine worker, with that worker's index.
     pub(crate) moved: Mutex<FxHashMap<SessionId, usize>>,
+    pub(crate) parked: Mutex<ParkedPorts>,
 }
 
 pub(crate) struct Shared {
@@ -93,7 +95,13 @@ impl Handle {
         options.check()?;
         let shard = |_| {
             let (counters, published) = (Counters::default(), Mutex::new(Gauges::default()));
-            Ok(ShardState { queue: Queue::new(options.queue)?, counters, published, moved: Mutex::default() })
+            Ok(ShardState {
+                queue: Queue::new(options.queue)?,
+                counters,
+                published,
+                moved: Mutex::default(),
+                parked: Mutex::default(),
+            })
         };
         let workers = if options.still { 0 } else { options.workers + options.engine_workers };
         let shards = (0..workers).map(shard).collect::<Result<Vec<_>, Error>>()?;
@@ -143,7 +151,7 @@ impl Handle {
     }
 
     /// Allocates and binds an even RTP port and the following RTCP port (RFC 3550 §11) for each stream and side, on
-    /// addresses that the peers can reach. It makes about a dozen system calls and never blocks. `tap` gets a copy of
+    /// addresses that the peers can reach. It makes at most a dozen system calls and never blocks. `tap` gets a copy of
     /// both sides' RTCP and adds no cost to RTP.
     ///
     /// # Errors
@@ -160,9 +168,11 @@ impl Handle {
             still.open(id, pairs, local[0], events);
             return Ok(Allocation { id, local });
         }
-        let (changes, local) = self.bind(ports)?;
-        let endpoints: Endpoints = changes.into_iter().filter_map(|[a, b]| Some([a?, b?])).collect();
         let shard = self.shared.least_loaded(0..self.shared.options.workers);
+        // A further stream may be video, which must not get a port of the shared sockets.
+        let (changes, local) = self.bind(ports, (ports.len() == 1).then_some(shard))?;
+        let endpoints: Endpoints = changes.into_iter().filter_map(|[a, b]| Some([a?, b?])).collect();
+
         let id = SessionId::new(shard, self.shared.sequence.fetch_add(1, Ordering::Relaxed));
         let state = &self.shared.shards[shard];
         state.counters.sessions.fetch_add(1, Ordering::Relaxed);
@@ -200,7 +210,7 @@ impl Handle {
             still.extend(id, pairs, local[0]);
             return Ok(local);
         }
-        let (endpoints, local) = self.bind(ports)?;
+        let (endpoints, local) = self.bind(ports, None)?;
         let Some(shard) = self.shared.shards.get(id.shard()) else { return Ok(local) };
         match shard.queue.push(Command::Change(id, Box::new(Change { endpoints, hosts: hosts(ports) }))) {
             Ok(()) => Ok(local),
@@ -368,6 +378,7 @@ impl Handle {
         for shard in &self.shared.shards {
             shard.counters.add_to(&mut sum);
             sum.refused += shard.queue.refused();
+            sum.free_pairs += shard.parked.lock().count() as u64;
         }
         sum
     }
@@ -391,12 +402,15 @@ impl Handle {
         if self.shared.still.is_some() {
             return Err(Error::PortsExhausted);
         }
-        let (endpoints, local) = self.bind(&[[Port { peer, held: None }; 2]])?;
+        let (endpoints, local) = self.bind(&[[Port { peer, held: None }; 2]], None)?;
         Ok((endpoints.into_iter().flatten().flatten(), local[0]))
     }
 
-    fn bind(&self, ports: &[[Port; 2]]) -> Result<(Changes, Ports), Error> {
-        let take = |peer| self.bind_endpoint(peer).map(|endpoint| (endpoint.pair, endpoint));
+    /// Prefers the ports that are parked at `worker`.
+    fn bind(&self, ports: &[[Port; 2]], worker: Option<usize>) -> Result<(Changes, Ports), Error> {
+        let parked = |peer| self.shared.unpark(worker?, peer);
+        let take =
+            |peer| parked(peer).map_or_else(|| self.bind_endpoint(peer), Ok).map(|endpoint| (endpoint.pair, endpoint));
         self.fill(ports, take, |taken| self.shared.give_back(taken.into_iter().flatten().flatten()))
     }
 
@@ -442,7 +456,8 @@ impl Handle {
                 }
                 Err(error) => {
                     self.shared.pool.lock().put(pair);
-                    if !is_taken(&error) {
+                    let may_retry = matches!(error, Error::DescriptorsExhausted) && self.shared.close_parked();
+                    if !is_taken(&error) && !may_retry {
                         return Err(error);
                     }
                 }
@@ -475,7 +490,31 @@ impl Shared {
     }
 
     pub(crate) fn take(&self, peer: IpAddr) -> Option<Pair> {
-        self.pool.lock().take(&self.interfaces, peer)
+        let pair = self.pool.lock().take(&self.interfaces, peer)?;
+        let is_scarce = !self.pool.lock().has_plenty(pair.address);
+        if is_scarce {
+            self.close_parked();
+        }
+        Some(pair)
+    }
+
+    fn unpark(&self, worker: usize, peer: IpAddr) -> Option<Endpoint> {
+        let address = self.pool.lock().best_address(&self.interfaces, peer)?;
+        self.shards[worker].parked.lock().take(|endpoint| endpoint.pair.address == address)
+    }
+
+    /// Closes all parked ports, and returns whether there were any.
+    pub(crate) fn close_parked(&self) -> bool {
+        let endpoints = Vec::from_iter(self.shards.iter().flat_map(|shard| shard.parked.lock().clear()));
+        let has_any = !endpoints.is_empty();
+        self.give_back(endpoints);
+        has_any
+    }
+
+    /// Handles a packet for a port that has no session, and may be parked at `worker`.
+    pub(crate) fn handle_stray(&self, now: primitives::clock::Instant, worker: usize, pair: Pair) {
+        let noisy = self.shards[worker].parked.lock().handle_packet(now, pair);
+        self.give_back(noisy);
     }
 
     fn keeps(&self, port: &Port) -> bool {

@@ -1,7 +1,7 @@
 //! The pool of free media port pairs for all addresses.
 //!
 //! Allocation is FIFO, so a pair stays unused as long as possible and late packets from its previous call do not reach
-//! a new one.
+//! a new one. Only [parked](crate::parked_ports) pairs, which are watched for such packets, are reused sooner.
 
 use crate::interfaces::Interfaces;
 use crate::{Options, Port};
@@ -10,6 +10,8 @@ use std::net::IpAddr;
 
 /// The most pairs per address that are reserved for emergency calls. A small range reserves 1% of its pairs.
 const RESERVED: usize = 20;
+/// With fewer free pairs at an address, none is kept [parked](crate::parked_ports).
+const PLENTY: usize = 256;
 
 /// A pair of ports for RTP and RTCP: an even port and the odd one after it, on one of the local media addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -54,6 +56,11 @@ impl PortPool {
         addresses.iter().any(|address| self.free[usize::from(*address)].len() > self.reserved)
     }
 
+    /// Whether an address has so many free pairs that no call will miss the parked ones.
+    pub(crate) fn has_plenty(&self, address: u8) -> bool {
+        self.free[usize::from(address)].len() >= PLENTY
+    }
+
     /// Whether a side can keep the port that it already has, because that port's address is one that the party would
     /// still be given. A port that is requested for its own address is always kept.
     pub(crate) fn keeps(&self, interfaces: &Interfaces, port: &Port) -> bool {
@@ -68,13 +75,18 @@ impl PortPool {
     /// Takes an RTP/RTCP port pair that `peer` can reach. Among the nearest addresses, it picks the one with the most
     /// free pairs, to spread the load.
     pub(crate) fn take(&mut self, interfaces: &Interfaces, peer: IpAddr) -> Option<Pair> {
+        let best = self.best_address(interfaces, peer)?;
+        self.free[usize::from(best)].pop_front()
+    }
+
+    /// The address from which [`Self::take`] would take.
+    pub(crate) fn best_address(&self, interfaces: &Interfaces, peer: IpAddr) -> Option<u8> {
         let free = |address: u8| self.free[usize::from(address)].len();
-        let best = interfaces.routed(peer).iter().find_map(|addresses| {
+        interfaces.routed(peer).iter().find_map(|addresses| {
             let has_some = addresses.iter().copied().filter(|address| free(*address) > 0);
             // Reversed so that the first wins a tie.
             has_some.rev().max_by_key(|address| (interfaces.nearness(*address, peer), free(*address)))
-        })?;
-        self.free[usize::from(best)].pop_front()
+        })
     }
 
     pub(crate) fn put(&mut self, pair: Pair) {

@@ -1,4 +1,4 @@
-//! One worker's sessions, indexed by their sockets' epoll tokens.
+//! One worker's sessions, indexed by their sockets' tokens.
 
 use crate::event::{Events, Tap};
 use crate::listeners::Listeners;
@@ -74,6 +74,8 @@ pub(crate) struct Offloaded {
     pub(crate) rule: fastpath::Rule,
     /// `None` if the kernel had no room. The rule is then not tried again for every packet.
     pub(crate) _flow: Option<fastpath::Flow>,
+    /// Whether the kernel has forwarded a packet by this rule.
+    pub(crate) is_used: bool,
 }
 
 /// The endpoints of every stream, side A then side B.
@@ -105,9 +107,11 @@ pub(crate) struct Slot {
     pub(crate) service: Option<Box<Service>>,
     /// The receivers of the engine's tap. They outlive an engine that is stopped, as during a fax.
     pub(crate) listeners: Option<Box<Listeners>>,
+    /// The last [`crate::Event::SurvivesCrash`].
+    pub(crate) survives_crash: bool,
 }
 
-/// An epoll token that identifies one socket by slot, stream, side and component.
+/// Identifies one socket by slot, stream, side and component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Token {
     pub(crate) slot: u32,
@@ -117,7 +121,7 @@ pub(crate) struct Token {
 }
 
 impl Token {
-    /// The token of the eventfd, which no socket can have.
+    /// The epoll token of the eventfd, which no socket can have.
     pub(crate) const WAKEUP: u64 = u64::MAX;
 
     pub(crate) const fn pack(self) -> u64 {

@@ -17,6 +17,8 @@ pub(crate) struct MediaSocket {
     socket: UdpSocket,
     is_ipv4: bool,
     dscp: Cell<u8>,
+    /// The epoll set that has the socket, or 0.
+    pub(crate) poller_id: Cell<u32>,
     /// Tracks the local address that the party sends to. Present only if the socket is bound to the wildcard address.
     asked: Option<Box<Asked>>,
 }
@@ -44,6 +46,11 @@ impl MediaSocket {
         if let Some(asked) = &self.asked {
             asked.party.set(asked.last.get());
         }
+    }
+
+    /// Prepares the socket for another party.
+    pub(crate) fn forget_party(&self) {
+        self.asked.iter().for_each(|asked| asked.party.set(None));
     }
 
     /// The local address that the party sends to, if the socket is bound to the wildcard address.
@@ -113,7 +120,8 @@ fn bind(local: SocketAddr, dscp: u8) -> io::Result<MediaSocket> {
         socket.set_only_v6(true)?;
     }
     socket.bind(&local.into())?;
-    let mut socket = MediaSocket { socket: socket.into(), is_ipv4, dscp: Cell::new(0), asked: None };
+    let mut socket =
+        MediaSocket { socket: socket.into(), is_ipv4, dscp: Cell::new(0), poller_id: Cell::new(0), asked: None };
     socket.mark(dscp)?;
     if local.ip().is_unspecified() {
         pktinfo::prepare(&socket, is_ipv4)?;

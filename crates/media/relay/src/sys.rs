@@ -22,6 +22,16 @@ impl Poller {
         Ok(epoll::add(&self.0, source, epoll::EventData::new_u64(token), epoll::EventFlags::IN)?)
     }
 
+    /// Reports `wakeup` once after each wake. It is edge-triggered, which saves the read that would reset it.
+    pub(crate) fn add_wakeup(&self, wakeup: &Wakeup, token: u64) -> io::Result<()> {
+        Ok(epoll::add(
+            &self.0,
+            &wakeup.0,
+            epoll::EventData::new_u64(token),
+            epoll::EventFlags::IN | epoll::EventFlags::ET,
+        )?)
+    }
+
     /// Stops watching a source that stays open.
     pub(crate) fn remove(&self, source: BorrowedFd<'_>) {
         // This fails only for a source that was not being watched.
@@ -71,13 +81,9 @@ impl Wakeup {
         Ok(Self(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?))
     }
 
-    /// Wakes the worker. This never blocks, because a full eventfd counter already wakes it.
+    /// Wakes the worker. This never blocks.
     pub(crate) fn wake(&self) {
         let _ = rustix::io::write(&self.0, &1_u64.to_ne_bytes());
-    }
-
-    pub(crate) fn clear(&self) {
-        let _ = rustix::io::read(&self.0, &mut [0; 8]);
     }
 
     pub(crate) fn fd(&self) -> BorrowedFd<'_> {
@@ -85,12 +91,17 @@ impl Wakeup {
     }
 }
 
+/// The most files that the process may open.
+pub(crate) fn descriptor_limit() -> u64 {
+    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+}
+
 /// Grows the process's file descriptor table to `count` entries, or to the process limit.
 ///
 /// The kernel doubles a full table, and in a multi-threaded process each doubling waits milliseconds for an RCU grace
 /// period. That is better done at startup than during a call.
 pub(crate) fn reserve_descriptors(count: u64, any: BorrowedFd<'_>) {
-    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let limit = descriptor_limit();
     let highest = i32::try_from(count.min(limit.saturating_sub(1))).unwrap_or(i32::MAX);
     // The table keeps its size when the duplicate is closed.
     drop(rustix::io::fcntl_dupfd_cloexec(any, highest));
@@ -106,17 +117,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wakeup_is_reported_until_it_is_cleared() {
+    fn wakeups_are_reported_once() {
         let (poller, wakeup) = (Poller::new().expect("epoll"), Wakeup::new().expect("eventfd"));
         let mut ready = Ready::with_capacity(4);
-        poller.add(wakeup.fd(), 7).expect("added");
+        poller.add_wakeup(&wakeup, 7).expect("added");
         poller.wait(&mut ready, Some(Duration::ZERO)).expect("waited");
         assert_eq!(ready.tokens().count(), 0);
         wakeup.wake();
         wakeup.wake();
         poller.wait(&mut ready, None).expect("waited");
         assert_eq!(ready.tokens().collect::<Vec<_>>(), [7]);
-        wakeup.clear();
+
         poller.wait(&mut ready, Some(Duration::ZERO)).expect("waited");
         assert_eq!(ready.tokens().count(), 0);
     }

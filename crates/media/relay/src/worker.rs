@@ -21,7 +21,8 @@ use crate::handle::{Handle, ShardState};
 use crate::session::Session;
 use crate::slots::{Endpoint, Endpoints, Slot, Slots, Token};
 use crate::socket::PACKET_BYTES;
-use crate::sys::{Poller, Ready, thread_cpu, yield_to_other_threads};
+use crate::socket_poller::{SocketPoller, SocketUser};
+use crate::sys::{Ready, thread_cpu, yield_to_other_threads};
 use crate::{Component, Event, Events, SessionId, Side, Stats, Update, socket};
 use primitives::clock::{Instant, Wall};
 use services::Timers;
@@ -30,7 +31,6 @@ use smallvec::{SmallVec, smallvec};
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::AsFd;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
@@ -44,11 +44,15 @@ const STALL: Duration = Duration::from_millis(1100);
 
 /// The most sockets reported per epoll wait.
 const BATCH: usize = 512;
+/// The most port pairs that all workers park, which serves about 300 CPS. They take at most a quarter of the open files.
+const MAX_PARKED: u64 = 4096;
 
 pub(crate) struct Worker {
     handle: Handle,
     index: usize,
-    poller: Poller,
+    poller: SocketPoller,
+    /// The most port pairs that this worker parks.
+    parking_limit: usize,
     sharing: Option<Sharing>,
     slots: Slots,
     commands: VecDeque<Command>,
@@ -67,17 +71,19 @@ pub(crate) struct Worker {
 
 impl Worker {
     pub(crate) fn new(handle: Handle, index: usize) -> io::Result<Self> {
-        let poller = Poller::new()?;
-        poller.add(handle.shared.shards[index].queue.wakeup.fd(), Token::WAKEUP)?;
+        let parking_limit = MAX_PARKED.min(crate::sys::descriptor_limit() / 8) as usize / handle.shared.options.workers;
+        let poller = SocketPoller::new()?;
+        poller.epoll.add_wakeup(&handle.shared.shards[index].queue.wakeup, Token::WAKEUP)?;
         let (slots, commands, tally) = (Slots::default(), VecDeque::new(), Tally::default());
         let (next_tick, deadlines) = (Instant::ORIGIN, HandshakeTimers::default());
         let (cpu, timers, measured) = (Duration::ZERO, Timers::default(), Instant::ORIGIN);
         let sockets = handle.shared.options.shared_sockets.clone();
-        let sharing = sockets.map(|sockets| Sharing::new(sockets, index, &poller)).transpose()?;
+        let sharing = sockets.map(|sockets| Sharing::new(sockets, index, &poller.epoll)).transpose()?;
         Ok(Self {
             handle,
             index,
             poller,
+            parking_limit,
             sharing,
             slots,
             commands,
@@ -101,11 +107,11 @@ impl Worker {
         if self.is_engine_worker() {
             yield_to_other_threads();
         }
-        // A previous thread may have died between clearing the wakeup and draining the queue.
+        // A previous thread may have died between its wakeup and draining the queue.
         self.handle_commands(clock());
         while !self.shard().queue.is_stopped() {
             let before = clock();
-            self.poller.wait(&mut ready, self.timeout(before))?;
+            self.poller.epoll.wait(&mut ready, self.timeout(before))?;
             let now = clock();
             round = round.wrapping_add(1);
             self.drain_kernel();
@@ -115,9 +121,7 @@ impl Worker {
             if now.since(std::mem::replace(&mut last_round, now)) > STALL && self.handle.shared.lease.has_ended() {
                 self.skip_backlog(now, &mut buffer);
             }
-            if ready.tokens().any(|token| token == Token::WAKEUP) {
-                self.shard().queue.wakeup.clear();
-            }
+
             // Commands first, so that they apply to the packets of this round. One queued later waits for the next.
             self.handle_commands(now);
             self.handle_ready(now, round, &ready, &mut buffer);
@@ -125,6 +129,11 @@ impl Worker {
             let has_more = self.read_shared(now, &ready) || ready.is_full();
             if now >= self.next_tick {
                 self.handle_tick(now);
+                // A port leaves its quarantine only once all that has arrived was read.
+                if !has_more {
+                    let expired = self.shard().parked.lock().sweep(now);
+                    self.handle.shared.give_back(expired);
+                }
             }
             self.handle_deadlines(now);
             self.handle_timers(now);
@@ -165,6 +174,7 @@ impl Worker {
                 | Command::Release(_) => {}
             }
         }
+        self.handle.shared.close_parked();
         self.report_load(0);
         self.handle.shared.shards[self.index].counters.publish(&mut self.tally);
     }
@@ -173,18 +183,30 @@ impl Worker {
         &self.handle.shared.shards[self.index]
     }
 
+    /// Whether the worker needs no ticks.
+    fn is_idle(&self) -> bool {
+        self.slots.is_empty() && self.shard().parked.lock().count() == 0
+    }
+
     /// The epoll timeout: until the next batch of commands or, with sessions, the next tick or deadline.
     fn timeout(&self, now: Instant) -> Option<Duration> {
         let deadlines = [self.deadlines.first(), self.timers.first(), self.next_drain(now)];
         let next = deadlines.into_iter().flatten().fold(self.next_tick, Instant::min);
-        let next = (!self.slots.is_empty()).then_some(next);
+        let next = (!self.is_idle()).then_some(next);
         next.into_iter().chain(self.next_batch).min().map(|next| next.since(now))
     }
 
     /// Forwards packets from all ready sockets. A token may predate the commands just handled; its slot is then empty
     /// or reused, and reading the new session's socket early is harmless.
     fn handle_ready(&mut self, now: Instant, round: u16, ready: &Ready, buffer: &mut [u8]) {
-        for token in ready.tokens().filter(|token| *token != Token::WAKEUP).map(Token::unpack) {
+        for user in ready.tokens().filter_map(|token| self.poller.user(token)) {
+            let token = match user {
+                SocketUser::Session(token) => token,
+                SocketUser::Parked(pair) => {
+                    self.handle.shared.handle_stray(now, self.index, pair);
+                    continue;
+                }
+            };
             if let Some(slot) = self.slots.at(token.slot) {
                 slot.read(now, round, token, buffer, &mut self.tally);
                 slot.offload(&self.handle.shared, self.index, token);
@@ -199,6 +221,7 @@ impl Worker {
     fn skip_backlog(&mut self, now: Instant, buffer: &mut [u8]) {
         self.slots.iter_mut().for_each(|slot| slot.skip_backlog(now, buffer));
         self.skip_shared_backlog(now);
+        self.handle.shared.close_parked();
     }
 
     fn handle_commands(&mut self, now: Instant) {
@@ -225,7 +248,7 @@ impl Worker {
     }
 
     fn open(&mut self, now: Instant, opening: Opening) {
-        if self.slots.is_empty() {
+        if self.is_idle() {
             self.next_tick = now + self.tick();
         }
         let Opening { id, endpoints, hosts, events, tap } = opening;
@@ -233,6 +256,9 @@ impl Worker {
         session.introduce(now, calendar(), self.handle.shared.options.identity.clone());
         session.latch_from(self.handle.shared.options.latch_from.clone());
         session.expect(hosts);
+        if endpoints.iter().flatten().any(|endpoint| endpoint.shared.is_some()) {
+            self.note_change(id);
+        }
         let ready = smallvec![[[0; 2]; 2]; endpoints.len()];
         self.insert(Box::new(Slot {
             id,
@@ -244,6 +270,7 @@ impl Worker {
             due: None,
             service: None,
             listeners: None,
+            survives_crash: false,
         }));
     }
 
@@ -251,7 +278,7 @@ impl Worker {
         let Some(slot) = self.slots.at(index) else { return Ok(()) };
         for (stream, sides) in (0_u8..).zip(&slot.endpoints) {
             for (side, endpoint) in Side::BOTH.into_iter().zip(sides) {
-                hear(&self.poller, index, stream, side, endpoint)?;
+                hear(&mut self.poller, index, stream, side, endpoint)?;
             }
         }
         Ok(())
@@ -291,7 +318,7 @@ impl Worker {
         }
         let mut new =
             Side::BOTH.into_iter().zip(&sides).filter_map(|(side, endpoint)| Some((side, endpoint.as_ref()?)));
-        if let Err(error) = new.try_for_each(|(side, endpoint)| hear(&self.poller, index, stream, side, endpoint)) {
+        if let Err(error) = new.try_for_each(|(side, endpoint)| hear(&mut self.poller, index, stream, side, endpoint)) {
             tracing::error!(%error, "relay: failed to poll a media stream's sockets");
             return old.extend(sides.into_iter().flatten());
         }
@@ -337,9 +364,9 @@ impl Worker {
             *rtcp = None;
         } else if rtcp.is_none() && shared.is_none() {
             let local = SocketAddr::new(options.addresses[usize::from(pair.address)], pair.port | 1);
-            let token = Token { slot: index, stream, side, component: Component::Rtcp }.pack();
+            let token = Token { slot: index, stream, side, component: Component::Rtcp };
             let opened = socket::open(local, options.dscp).and_then(|socket| {
-                self.poller.add(socket.as_fd(), token)?;
+                self.poller.assign(&socket, SocketUser::Session(token))?;
                 Ok(socket)
             });
             *rtcp = opened.inspect_err(|error| tracing::warn!(%error, "relay: failed to reopen an RTCP port")).ok();
@@ -394,11 +421,30 @@ impl Worker {
                 (slot.events)(event);
             }
             let stats = slot.session.stats(now);
+            slot.endpoints.drain(..).flatten().for_each(|endpoint| self.park(now, endpoint));
             release(&self.handle, self.index, slot.endpoints, &slot.events, stats);
         }
         // An idle worker has no ticks that would correct its load.
         if self.load > 0 && self.slots.is_empty() {
             self.report_load(0);
+        }
+    }
+
+    /// Keeps an ended session's port open for another, or else closes it.
+    fn park(&mut self, now: Instant, mut endpoint: Endpoint) {
+        endpoint.offloaded = None;
+        let (shared, pair) = (&self.handle.shared, endpoint.pair);
+        let has_room = !self.is_engine_worker() && self.shard().parked.lock().count() < self.parking_limit;
+        let is_wanted = has_room
+            && (endpoint.shared.is_some() || endpoint.rtcp.is_some())
+            && shared.pool.lock().has_plenty(pair.address);
+        if is_wanted
+            && endpoint.sockets().all(|(_, socket)| self.poller.assign(socket, SocketUser::Parked(pair)).is_ok())
+        {
+            endpoint.sockets().for_each(|(_, socket)| socket.forget_party());
+            self.shard().parked.lock().push(now, endpoint);
+        } else {
+            shared.give_back([endpoint]);
         }
     }
 
@@ -418,6 +464,7 @@ impl Worker {
             for event in due.into_iter().flatten() {
                 (slot.events)(event);
             }
+            slot.report_offload();
             while let Some(event) = slot.session.poll_progress(now) {
                 (slot.events)(event);
             }
@@ -452,9 +499,9 @@ fn calendar() -> Wall {
 }
 
 /// Registers an endpoint's sockets with epoll. Closing them deregisters them.
-fn hear(poller: &Poller, slot: u32, stream: u8, side: Side, endpoint: &Endpoint) -> io::Result<()> {
-    let token = |component| Token { slot, stream, side, component }.pack();
-    endpoint.sockets().try_for_each(|(component, socket)| poller.add(socket.as_fd(), token(component)))
+fn hear(poller: &mut SocketPoller, slot: u32, stream: u8, side: Side, endpoint: &Endpoint) -> io::Result<()> {
+    let token = |component| SocketUser::Session(Token { slot, stream, side, component });
+    endpoint.sockets().try_for_each(|(component, socket)| poller.assign(socket, token(component)))
 }
 
 /// Ends a session: closes its sockets and frees its ports, and then emits `Released` with its statistics.

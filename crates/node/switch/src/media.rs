@@ -209,6 +209,7 @@ fn events(call: CallRef) -> Events {
             Event::FirstPacket { .. } => return,
             Event::Silence { quiet } => Input::MediaSilent { quiet },
             Event::Gaps(gaps) => Input::MediaGaps(gaps.map(|it| Gaps { ended_ms: it.ended_ms, open_ms: it.open_ms })),
+            Event::SurvivesCrash(survives) => Input::MediaSurvivesCrash(survives),
             Event::Missing => Input::MediaMissing,
             Event::Quiet(quiet) => {
                 call.cast(CallMessage::Quiet(quiet));

@@ -946,6 +946,9 @@ pub struct StoredGaps {
     /// The interruptions by takeovers.
     #[prost(uint32, tag = "5")]
     pub interrupted_ms: u32,
+    /// Whether the kernel forwards the audio, and goes on doing so after a crash.
+    #[prost(bool, tag = "6")]
+    pub survives_crash: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -94,6 +94,7 @@ impl Call {
                 core.resources.anchored(ports.is_some());
                 event = core.room_made(&env, ports);
             }
+            Input::MediaSurvivesCrash(survives) => self.on_offload(survives),
             Input::MediaGaps(gaps) => self.on_gaps(&env, gaps),
             Input::MediaMeasured(stats) if matches!(self.state, State::Transferring(_)) && stats.has_packets() => {
                 core.audio.get_or_insert_default().measured = Some(stats);
@@ -322,9 +323,21 @@ impl Call {
         }
     }
 
+    fn on_offload(&mut self, survives_crash: bool) {
+        self.core.audio.get_or_insert_default().survives_crash = survives_crash;
+        self.core.out.extend(self.state.answered().map(|_| Effect::Checkpoint(crate::effect::Point::C4)));
+    }
+
+    /// Like [`Self::adopt_audio`] after a process has `crashed`, whose kernel forwarded for `grace` more.
+    pub fn adopt_audio_after_crash(&mut self, now: Now, crashed: Instant, grace: Duration) {
+        let was_carried = self.core.audio.as_ref().is_some_and(|log| log.survives_crash);
+        self.adopt_audio(now, Some(if was_carried { crashed + grace } else { crashed }));
+    }
+
     /// Notes that this node's relay will carry the audio of a restored call. If the former node has stopped doing so,
     /// the audio counts as interrupted from when it `failed` until the last [`Self::note_moved`].
     pub fn adopt_audio(&mut self, now: Now, failed: Option<Instant>) {
+        self.core.audio.iter_mut().for_each(|log| log.survives_crash = false);
         if self.state.answered().is_some() {
             self.core.audio.get_or_insert_default().take_over(now.mono, failed);
         }

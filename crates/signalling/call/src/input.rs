@@ -62,6 +62,8 @@ pub enum Input {
     MediaHeard(MediaSide),
     /// A gap in the audio from side A or B has ended, or has become long.
     MediaGaps([Gaps; 2]),
+    /// Whether the kernel forwards the audio, and would go on for a while after a crash of this process.
+    MediaSurvivesCrash(bool),
     /// Answers [`crate::effect::Event::Transferring`] with the statistics so far.
     MediaMeasured(Box<MediaStats>),
     /// After a takeover, neither party sends its RTP to this node.

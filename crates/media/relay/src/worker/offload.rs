@@ -11,6 +11,7 @@ use crate::{Component, SessionId, Side};
 use fastpath::{Ends, Rule};
 use primitives::clock::Instant;
 use std::net::SocketAddr;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 /// The sessions whose routes are checked within the same packet interval, so that their packets share the worker's
@@ -36,6 +37,10 @@ impl Worker {
             tally.forwarded_by_kernel(forwarded.length);
             let token = Token::unpack(forwarded.cookie[1]);
             let Some(slot) = slots.at(token.slot).filter(|slot| slot.id.bits() == forwarded.cookie[0]) else { return };
+            let sides = slot.endpoints.get_mut(usize::from(token.stream));
+            if let Some(offloaded) = sides.and_then(|sides| sides[token.side.index()].offloaded.as_mut()) {
+                offloaded.is_used = true;
+            }
             let at = (Duration::from_micros(ours.as_micros()) + forwarded.time).saturating_sub(*kernels);
             packet[..forwarded.prefix.len()].copy_from_slice(&forwarded.prefix);
             let (at, packet) = (Instant::ORIGIN + at, &packet[..forwarded.length]);
@@ -64,8 +69,23 @@ impl Slot {
                 // The old flow may have the same keys, so it goes first.
                 *offloaded = None;
                 let cookie = [self.id.bits(), Token { side, ..token }.pack()];
-                *offloaded = rule.map(|rule| Box::new(Offloaded { rule, _flow: kernel.insert(&rule, worker, cookie) }));
+                *offloaded = rule.map(|rule| {
+                    Box::new(Offloaded { rule, is_used: false, _flow: kernel.insert(&rule, worker, cookie) })
+                });
             }
+        }
+    }
+
+    /// Tells the call if its audio has moved into the kernel or out of it.
+    pub(super) fn report_offload(&mut self) {
+        // A container ends with its first process, and so does the keeper.
+        static HAS_KEEPER: LazyLock<bool> = LazyLock::new(|| std::process::id() != 1);
+        // A rule is replaced after each command, which does not change what the kernel can do.
+        let is_forwarded =
+            |side: &Endpoint| side.offloaded.as_ref().is_some_and(|it| it.is_used || self.survives_crash);
+        let survives = self.endpoints.first().is_some_and(|sides| sides.iter().all(is_forwarded)) && *HAS_KEEPER;
+        if std::mem::replace(&mut self.survives_crash, survives) != survives {
+            (self.events)(crate::Event::SurvivesCrash(survives));
         }
     }
 

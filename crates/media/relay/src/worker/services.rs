@@ -14,7 +14,6 @@ use primitives::clock::{Instant, Now};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::hash::{BuildHasher, RandomState};
-use std::os::fd::AsFd;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use transcoder::{Engine, Output, Plan};
@@ -65,7 +64,7 @@ impl Worker {
     fn move_to_engine_worker(&mut self, id: SessionId) {
         let Some(mut slot) = self.slots.remove(id) else { return };
         for (_, socket) in slot.endpoints.iter().flatten().flat_map(Endpoint::sockets) {
-            self.poller.remove(socket.as_fd());
+            self.poller.remove(socket);
         }
         let shared = &self.handle.shared;
         let target = shared.least_loaded(shared.options.workers..shared.shards.len());

@@ -1,9 +1,10 @@
 //! Moves a worker's sessions to its shared sockets, and reads those.
 //!
-//! A session starts with sockets of its own, because binding them proves that no other program uses its ports.
+//! A new port starts with sockets of its own, because binding them proves that no other program uses it.
 
 use super::Worker;
 use super::packets::Output;
+use crate::port_pool::Pair;
 use crate::shared_sockets::{BATCH, Inbox, Outbox, SharedSockets};
 use crate::slots::{Slot, Slots, Token};
 use crate::sys::{Poller, Ready};
@@ -94,7 +95,13 @@ impl Worker {
             let batch = inbox.receive(socket);
             for packet in batch.iter_mut() {
                 let Some((source, local, dscp)) = packet.details() else { continue };
-                let Some((slot, token)) = owners.find(&mut self.slots, local) else { continue };
+                let Some((slot, token)) = owners.find(&mut self.slots, local) else {
+                    let shared = &self.handle.shared;
+                    if let Some(address) = shared.options.addresses.iter().position(|ip| *ip == local.ip()) {
+                        shared.handle_stray(now, self.index, Pair { address: address as u8, port: local.port() & !1 });
+                    }
+                    continue;
+                };
                 if slot.service.is_some() && token.component == Component::Rtp {
                     slot.session.sample_dscp(token.side, token.stream, || Some((source, dscp)));
                 }

@@ -413,3 +413,44 @@ fn the_rtcp_port_is_closed_while_rtcp_is_multiplexed() {
     });
     call.send_media(Side::A, &rtp(2, b"audio"));
 }
+
+#[test]
+fn a_port_is_reused_after_its_quarantine_unless_its_former_party_still_sends() {
+    use std::sync::atomic::{AtomicU64, Ordering};
+    static SECONDS: AtomicU64 = AtomicU64::new(1);
+    let clock = || primitives::clock::Instant::ORIGIN + Duration::from_secs(SECONDS.load(Ordering::SeqCst));
+    let relay = Relay::start(Options { workers: 1, clock, ..options(60, 30000..=30999) }).expect("started");
+    let is_closed = |port: SocketAddr| UdpSocket::bind(port).is_ok();
+    let ended = call(&relay);
+    relay.handle().release(ended.id);
+    assert!(matches!(ended.event(), Event::Released(_)));
+    assert_eq!(relay.handle().gauges().free_pairs, 500);
+    let early = call(&relay);
+    assert!(early.local.iter().all(|port| !ended.local.contains(port)));
+
+    SECONDS.store(8, Ordering::SeqCst);
+    ended.parties[1].send_to(&rtp(1, b"private"), ended.local[1]).expect("sent");
+    until("the port that still gets audio is closed", || is_closed(ended.local[1]));
+    // The worker has completed a round at the new time once it forwards in a later one.
+    early.send_media(Side::A, &rtp(1, b"tick"));
+    let next = call(&relay);
+    assert_eq!(next.local[0], ended.local[0]);
+    assert_ne!(next.local[1], ended.local[1]);
+    assert_eq!(next.send_media(Side::A, &rtp(1, b"new")).0, rtp(1, b"new"));
+
+    relay.handle().release(next.id);
+    while !matches!(next.event(), Event::Released(_)) {}
+    SECONDS.store(24, Ordering::SeqCst);
+    until("unused ports are closed", || next.local.into_iter().all(is_closed));
+}
+
+#[test]
+fn parked_ports_are_given_up_when_the_others_run_out() {
+    let relay = Relay::start(options(61, 30000..=30519)).expect("started");
+    let ended = call(&relay);
+    relay.handle().release(ended.id);
+    assert!(matches!(ended.event(), Event::Released(_)));
+    assert!(UdpSocket::bind(ended.local[0]).is_err(), "it is parked");
+    let sessions = std::iter::from_fn(|| relay.handle().allocate(1, Box::new(drop)).ok());
+    assert_eq!(sessions.count(), 130);
+}

@@ -358,7 +358,12 @@ impl Claims {
         // A node without an uplink is still reachable within the cluster, but may have missed hangups and audio.
         let reach = &here.cluster.reach;
         let alive = reach.lost_since(incarnation.node).map_or(entry.alive, |since| since.min(entry.alive));
-        call.adopt_audio(now, (has_failed || reach.is_unreachable(incarnation.node)).then_some(alive));
+        // A closed SIP port shows that the machine has outlived the process.
+        if has_failed && here.takeover.health.is_running(incarnation.node) == Some(false) {
+            call.adopt_audio_after_crash(now, alive, relay::AFTER_CRASH);
+        } else {
+            call.adopt_audio(now, (has_failed || reach.is_unreachable(incarnation.node)).then_some(alive));
+        }
         // Only this node has the call now, so replicate it to the standby before contacting its peers.
         here.replication.renew(here, id, &slot, &entry.waiting_for(None), alive);
         slot.replica(|replica| replica.came(alive));

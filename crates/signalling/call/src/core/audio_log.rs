@@ -18,6 +18,8 @@ pub(crate) struct AudioLog {
     pub(crate) is_counted: [bool; 2],
     /// The interruptions by takeovers, in milliseconds.
     pub(crate) interrupted_ms: u32,
+    /// The last [`crate::Input::MediaSurvivesCrash`].
+    pub(crate) survives_crash: bool,
     /// The time up to which the last takeover's interruption has been added.
     interrupted_until: Option<Instant>,
     /// The relay's statistics when the latest transfer began.
@@ -50,14 +52,14 @@ impl AudioLog {
 
     /// Notes that the call has moved to this node. Its former node carried the audio until `failed`, or still does.
     pub(crate) fn take_over(&mut self, now: Instant, failed: Option<Instant>) {
-        let until = failed.unwrap_or(now);
+        let until = failed.unwrap_or(now).min(now);
         self.carried_ms = [0, 1].map(|side| self.carried_ms[side].saturating_add(self.silent_ms(side, until)));
         (self.gaps, self.interrupted_until) = (Default::default(), failed);
     }
 
     /// Extends a takeover's interruption until now, when a party has responded to its re-INVITE or failed to.
     pub(crate) fn extend_interruption(&mut self, now: Instant) {
-        if let Some(until) = &mut self.interrupted_until {
+        if let Some(until) = self.interrupted_until.as_mut().filter(|until| **until < now) {
             self.interrupted_ms = self.interrupted_ms.saturating_add(millis(now.since(std::mem::replace(until, now))));
         }
     }
@@ -65,18 +67,25 @@ impl AudioLog {
     pub(crate) fn stored(&self, now: Instant) -> StoredGaps {
         let [a_ms, b_ms] = [0, 1].map(|side| self.carried_ms[side].saturating_add(self.silent_ms(side, now)));
         let [is_a_silent, is_b_silent] = self.gaps.map(|gaps| gaps.open_ms > 0);
-        StoredGaps { a_ms, b_ms, is_a_silent, is_b_silent, interrupted_ms: self.interrupted_ms }
+        StoredGaps {
+            a_ms,
+            b_ms,
+            is_a_silent,
+            is_b_silent,
+            interrupted_ms: self.interrupted_ms,
+            survives_crash: self.survives_crash,
+        }
     }
 
     /// The reverse of [`Self::stored`], for a checkpoint that was `written` then.
     pub(crate) fn restored(stored: StoredGaps, written: Instant) -> Box<Self> {
-        let StoredGaps { a_ms, b_ms, is_a_silent, is_b_silent, interrupted_ms } = stored;
+        let StoredGaps { a_ms, b_ms, is_a_silent, is_b_silent, interrupted_ms, survives_crash } = stored;
         let gaps = [(a_ms, is_a_silent), (b_ms, is_b_silent)].map(|(ms, is_silent)| match is_silent {
             true => Gaps { ended_ms: 0, open_ms: ms },
             false => Gaps { ended_ms: ms, open_ms: 0 },
         });
         let is_counted = gaps.map(is_serious);
-        Box::new(Self { gaps, reported: written, is_counted, interrupted_ms, ..Self::default() })
+        Box::new(Self { gaps, reported: written, is_counted, interrupted_ms, survives_crash, ..Self::default() })
     }
 }
 

@@ -130,6 +130,9 @@ impl Parties {
 pub(crate) fn start_anew(core: &mut Core, env: &Env<'_>, call: &Connected, side: MediaSide) {
     core.out.push_back(Effect::Event(Count::Transferred { side }));
     let Some(log) = core.audio.take() else { return };
+    if log.survives_crash {
+        core.audio.get_or_insert_default().survives_crash = true;
+    }
     let gaps = log.stored(call.end_of(side, env).now.mono);
     let (mut stats, mut former) = (log.measured.map(|stats| *stats).unwrap_or_default(), log.former);
     // Gaps may have grown while the new party rang.

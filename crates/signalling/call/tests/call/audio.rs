@@ -117,3 +117,18 @@ fn each_row_of_a_transferred_call_has_its_own_gaps_and_figures() {
         assert!((1.2..1.6).contains(&first.mos), "{first:?}");
     }
 }
+
+#[test]
+fn audio_that_the_kernel_carried_through_a_crash_is_no_gap() {
+    for (is_in_kernel, seconds, is_blamed) in [(true, 3, false), (false, 3, true), (true, 13, true)] {
+        let mut world = with_silent_callee();
+        report(&mut world, Gaps::default());
+        world.node.input(world.now, &mut world.net, 0, Input::MediaSurvivesCrash(is_in_kernel));
+        let crashed = world.now.mono;
+        world.run_for(SECOND * seconds);
+        world.node.calls[0].adopt_audio_after_crash(world.now, crashed, SECOND * 10);
+        world.node.calls[0].note_moved(world.now);
+        end(&mut world, 0, [0, 0]);
+        assert_eq!(audio(&world.node.rows[0]), is_blamed.then_some(("tandem", [0, 0])), "{is_in_kernel} {seconds}");
+    }
+}

@@ -14,6 +14,7 @@ const SIZES: usize = 512;
 const GRAIN: usize = 8;
 
 thread_local! {
+    static ALLOCATIONS: Cell<usize> = const { Cell::new(0) };
     static LIVE: Cell<isize> = const { Cell::new(0) };
     static FREED: [Cell<u16>; SIZES] = const { [const { Cell::new(0) }; SIZES] };
 }
@@ -29,6 +30,7 @@ fn count(bytes: usize, sign: isize) {
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size(), 1);
+        let _ = ALLOCATIONS.try_with(|count| count.set(count.get() + 1));
         // SAFETY: the caller keeps the contract of `alloc`.
         unsafe { System.alloc(layout) }
     }
@@ -115,4 +117,22 @@ fn ended_call_is_kept_for_timer_j_only_if_its_bye_is_retransmitted() {
         world.run_for(Duration::from_secs(2));
         world.assert_settled();
     }
+}
+
+/// The count includes the simulated parties, and is the same in every run.
+#[test]
+fn a_whole_call_stays_within_its_allocations() {
+    let allocations = || {
+        let mut world = World::new(4, Faults::default(), Script::default(), vec![Script::default()]);
+        let before = ALLOCATIONS.get();
+        world.call("442071230000");
+        world.run_for(Duration::from_secs(10));
+        world.act(0, testkit::Agent::hang_up);
+        world.run_for(Duration::from_secs(40));
+        assert_eq!(world.node.rows.len(), 1);
+        ALLOCATIONS.get() - before
+    };
+    // The first call also fills caches.
+    let (_, count) = (allocations(), allocations());
+    assert!(count <= 710, "{count} allocations");
 }
