@@ -20,10 +20,7 @@ impl Outcome {
     /// # Errors
     /// Fails if the fast path is required but unavailable.
     pub(crate) fn load(wanted: Kernel, media: &relay::Options) -> Result<Self, fastpath::Error> {
-        // Calls on loopback are demos and tests, which should leave the machine's interfaces alone.
-        let is_local = media.addresses.iter().all(IpAddr::is_loopback);
-        let is_tried = wanted == Kernel::Required || (wanted == Kernel::Auto && !is_local);
-        let loaded = is_tried.then(|| media.load_fast_path());
+        let loaded = is_tried(wanted, media).then(|| media.load_fast_path());
         fastpath::drop_capabilities();
         match loaded {
             Some(Err(error)) if wanted == Kernel::Required => Err(error),
@@ -54,6 +51,34 @@ impl Outcome {
                 tracing::info!("media: RTP is forwarded in userspace; the kernel fast path is unavailable: {error}");
                 None
             }
+        }
+    }
+}
+
+fn is_tried(wanted: Kernel, media: &relay::Options) -> bool {
+    // Calls on loopback are demos and tests, which should leave the machine's interfaces alone.
+    wanted == Kernel::Required || (wanted == Kernel::Auto && !media.addresses.iter().all(IpAddr::is_loopback))
+}
+
+/// Gives `media` shared sockets if they are `wanted`, or returns the finding that says why it has none. This must run
+/// before [`Outcome::load`], which drops the capabilities.
+///
+/// # Errors
+/// Fails if they are required but unavailable.
+pub(crate) fn share_sockets(
+    wanted: Kernel,
+    media: &mut relay::Options,
+) -> Result<Option<api::Finding>, fastpath::Error> {
+    match is_tried(wanted, media).then(|| media.open_shared_sockets()).transpose() {
+        Ok(sockets) => {
+            media.shared_sockets = sockets;
+            Ok(None)
+        }
+        Err(error) if wanted == Kernel::Required => Err(error),
+        Err(error) => {
+            let fix = "see docs/operate/kernel-forwarding.md, or set `shared_sockets = false` in [media]";
+            let text = format!("shared sockets are unavailable, so SRTP takes more CPU: {error}");
+            Ok(Some(api::Severity::Notice.finding("kernel", text, fix)))
         }
     }
 }

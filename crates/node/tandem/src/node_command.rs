@@ -74,9 +74,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     allocator::configure();
     store_memory::set_budget(config.node.store_megabytes);
     let mut relay = media(&config);
-    // Before the fast path, which drops the capabilities.
-    let shared_sockets = config.media.shared_sockets.then(|| relay.open_shared_sockets()).transpose();
-    relay.shared_sockets = shared_sockets.map_err(|error| {
+    let unshared = fast_path::share_sockets(config.media.shared_sockets, &mut relay).map_err(|error| {
         let text = format!("[media] shared_sockets is set, but is unavailable: {error}");
         Problem::found(&arguments.config, "media.shared_sockets", text)
     })?;
@@ -89,7 +87,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     warnings.iter().for_each(|line| tracing::warn!("{line}"));
     check_files(&relay);
     let runtime = allocator::runtime().enable_all().thread_name("tandem").build()?;
-    let ended = runtime.block_on(serve(&arguments.config, &config, http, fast_path, relay.shared_sockets));
+    let ended = runtime.block_on(serve(&arguments.config, &config, http, fast_path, relay.shared_sockets, unshared));
     // A thread blocked on disk or network must not delay the exit.
     runtime.shutdown_timeout(TIMEOUT);
     drop(log);
@@ -286,6 +284,7 @@ async fn serve(
     http: http_server::Options,
     fast_path: fast_path::Outcome,
     shared_sockets: Option<Arc<relay::SharedSockets>>,
+    unshared: Option<api::Finding>,
 ) -> anyhow::Result<u8> {
     // Install handlers first: as PID 1 in a container, the process gets no signal that it has no handler for
     // (pid_namespaces(7)).
@@ -297,7 +296,7 @@ async fn serve(
     if let Some((mesh, cluster)) = options.mesh.as_mut().zip(cluster.as_ref()) {
         mesh.runtime = cluster.handle();
     }
-    let machine = Arc::new(machine(file, config, &options, fast_path));
+    let machine = Arc::new(machine(file, config, &options, fast_path, unshared));
     let lists = crate::stir_lists::Lists::open(config, Arc::clone(&options.stir.service))?;
     // Reload certificates even while the node waits for its cluster, since an expired one may be the cause.
     let renewal = Renewal::new(file, config, listener.access(), &options, Arc::clone(&lists), Arc::clone(&machine))?;
@@ -332,12 +331,20 @@ async fn serve(
     Ok(0)
 }
 
-fn machine(file: &Path, config: &Config, options: &switch::Options, fast_path: fast_path::Outcome) -> Machine {
+fn machine(
+    file: &Path,
+    config: &Config,
+    options: &switch::Options,
+    fast_path: fast_path::Outcome,
+    unshared: Option<api::Finding>,
+) -> Machine {
     let (file, config) = (file.to_owned(), config.clone());
     let (key, files) = (options.keys.fingerprint(), options.media.descriptors() + OTHER_FILES);
     Machine::new(&config.node.data_dir).with_checks(move || {
         let mut diagnosis = host_checks::run(&file, &config, key.as_deref());
-        diagnosis.findings.extend(host_checks::open_files(files).into_iter().chain(fast_path.finding()));
+        diagnosis
+            .findings
+            .extend(host_checks::open_files(files).into_iter().chain(fast_path.finding()).chain(unshared.clone()));
         diagnosis
     })
 }

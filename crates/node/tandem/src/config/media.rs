@@ -32,10 +32,10 @@ pub(crate) struct Media {
     #[serde(default)]
     pub kernel: Kernel,
     /// Whether calls use [shared sockets](../operate/kernel-forwarding.md#shared-sockets), which save CPU time and open
-    /// files. The node does not start without the capabilities for them.
-    /// Type: true or false. Default: `false`.
-    #[serde(default)]
-    pub shared_sockets: bool,
+    /// files. `"auto"` uses them if the host allows it; with `true` the node does not start otherwise.
+    /// Type: true, false or `"auto"`. Default: `false`.
+    #[serde(default = "off", deserialize_with = "flag_or_auto")]
+    pub shared_sockets: Kernel,
     /// CPU budget of the [media engine](../media/media-services.md#cpu-budget), in cores, such as `1.5`. While it is
     /// used up, new calls are not transcoded.
     /// Type: number. Default: half of the cores.
@@ -60,7 +60,7 @@ pub(crate) struct Media {
     pub video_dscp: Dscp<{ relay::VIDEO_DSCP }>,
 }
 
-/// Whether plain RTP is forwarded in the kernel: if possible, never, or as a condition for starting.
+/// Whether a feature of the kernel is used: if possible, never, or as a condition for starting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub(crate) enum Kernel {
@@ -80,6 +80,20 @@ impl TryFrom<String> for Kernel {
             "required" => Ok(Self::Required),
             _ => Err(format!("{text:?} is not a mode; write \"auto\", \"off\" or \"required\"")),
         }
+    }
+}
+
+const fn off() -> Kernel {
+    Kernel::Off
+}
+
+fn flag_or_auto<'de, D: serde::Deserializer<'de>>(value: D) -> Result<Kernel, D::Error> {
+    let value = serde_json::Value::deserialize(value)?;
+    match (value.as_bool(), value.as_str()) {
+        (Some(true), _) => Ok(Kernel::Required),
+        (Some(false), _) => Ok(Kernel::Off),
+        (_, Some("auto")) => Ok(Kernel::Auto),
+        _ => Err(serde::de::Error::custom(format!("{value} is not a mode; write true, false or \"auto\""))),
     }
 }
 
@@ -105,7 +119,7 @@ impl Media {
             ports: default_ports(),
             workers: None,
             kernel: Kernel::Off,
-            shared_sockets: false,
+            shared_sockets: Kernel::Off,
             engine_cores: None,
             clear_keys: true,
             latch_from: Vec::new(),

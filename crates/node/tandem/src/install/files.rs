@@ -104,7 +104,7 @@ fn node_toml(host: &Host, keys: &Enrolment, token: &str) -> String {
     let role = match host.is_witness {
         true => "witness = true\n".to_owned(),
         false => format!(
-            "\n[sip]\nudp = [\"{sip}\"]\ntcp = [\"{sip}\"]\n{public}\n[media]\naddress = \"{address}\"\n{public}"
+            "\n[sip]\nudp = [\"{sip}\"]\ntcp = [\"{sip}\"]\n{public}\n[media]\naddress = \"{address}\"\nshared_sockets = \"auto\"\n{public}"
         ),
     };
     format!(
