@@ -104,7 +104,7 @@ impl CellReader {
             }
             _ => text.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')).map(str::to_owned),
         };
-        let digits = unsigned.as_deref().unwrap_or(text).trim();
+        let digits = unsigned.as_deref().filter(|it| !it.is_empty()).unwrap_or(text).trim();
         let Money::Amount(amount, unit) = money(digits, self.decimal)? else {
             return problem(format!("{text:?} is not an amount"), "write a number, or leave the cell empty");
         };
