@@ -17,7 +17,7 @@ help:
 	@echo 'make fuzz         run each fuzz target RUNS=10000000 times under libFuzzer'
 	@echo 'make bench        compare capacity with Kamailio and rtpengine; SUITE=list names other benchmarks'
 	@echo 'make release      build an optimised executable'
-	@echo 'make dist         build the shipped executable, with full LTO and static RocksDB'
+	@echo 'make dist         build the same with static RocksDB, for shipping'
 	@echo 'make deb          build the Debian package and the tarball in the target directory'
 
 # Naming a test target gives the dependencies the features that they have in `make test`, which then reuses this build.

@@ -10,12 +10,22 @@ use crate::rtpengine;
 
 /// Where the proxy listens.
 pub(crate) const ADDRESS: &str = "127.77.2.1:5060";
+/// The name of [`start_as_switch`] in reports.
+pub(crate) const AS_SWITCH: &str = "kamailio, same job";
 /// The name of [`start_with_relay`] in reports.
 pub(crate) const WITH_RELAY: &str = "kamailio + rtpengine";
 
 /// `None` where it is not installed.
 pub(crate) fn start(core: usize, callee: SocketAddr, folder: &Path) -> Result<Option<Process>> {
     start_at(core, ADDRESS.parse()?, callee, folder, &[])
+}
+
+/// The proxy that also routes, limits, hides the topology and writes CDRs; `None` where it is not installed.
+pub(crate) fn start_as_switch(core: usize, callee: SocketAddr, folder: &Path) -> Result<Option<Process>> {
+    std::fs::write(folder.join("routes"), "prefix(string) vendor(string)\n44:out\n")?;
+    let path = folder.display();
+    let defines = [format!("-ACDR_URL=\"flatstore:{path}\""), format!("-ATABLE_URL=\"text://{path}\"")];
+    start_at(core, ADDRESS.parse()?, callee, folder, &defines)
 }
 
 /// The proxy at `address`, with rtpengine relaying its calls' media at the same host. `None` unless both are installed.

@@ -10,6 +10,7 @@ mod conference;
 mod core_meter;
 mod endurance;
 mod figure;
+mod instructions;
 mod kamailio;
 mod ladder;
 mod link;
@@ -19,6 +20,7 @@ mod node;
 mod prefixes;
 mod priced;
 mod process;
+mod production;
 mod protection;
 mod routing;
 mod rtpengine;
@@ -58,6 +60,12 @@ enum Benchmark {
     Ladder,
     /// The cost of rating and credit control per call.
     Priced,
+    /// The instructions for the SIP messages of a call.
+    Instructions,
+    /// CPU per call of a cluster with LCR, prepaid credit, fraud control, a webhook and a sink.
+    Production,
+    /// The cost of a webhook that wants no event of a call.
+    Webhook,
     /// CPU a call after minutes of calls.
     Endurance,
     /// Memory a held call.
@@ -91,6 +99,9 @@ const PARTS: &[(Benchmark, &str, Benchmark, Measure)] = &[
     (Benchmark::Protection, "acknowledgements", Benchmark::All, protection::acknowledgements),
     (Benchmark::Ladder, "CPU per call", Benchmark::Manual, ladder::measure),
     (Benchmark::Priced, "CPU per call", Benchmark::Manual, priced::measure),
+    (Benchmark::Instructions, "per call", Benchmark::Manual, instructions::measure),
+    (Benchmark::Production, "CPU per call", Benchmark::Manual, production::measure),
+    (Benchmark::Webhook, "CPU per call", Benchmark::Manual, production::idle_webhook),
     (Benchmark::Endurance, "CPU per call", Benchmark::All, endurance::measure),
     (Benchmark::Routing, "lookups", Benchmark::Manual, prefixes::measure),
     (Benchmark::Routing, "loading", Benchmark::All, routing::measure),

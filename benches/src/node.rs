@@ -82,6 +82,12 @@ impl Node {
         Ok(node)
     }
 
+    /// Runs the node under another program, such as Valgrind.
+    pub(crate) fn under(mut self, command: &[String]) -> Self {
+        self.launcher.wrapper.extend_from_slice(command);
+        self
+    }
+
     /// Where it takes calls.
     pub(crate) fn sip(&self) -> SocketAddr {
         SocketAddr::new(self.launcher.api.0.ip(), 5060)

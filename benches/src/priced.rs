@@ -34,7 +34,7 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
 }
 
 /// A customer and two carriers. With prices the customer pays in advance, and its calls go to the cheaper of them.
-fn tables((caller, callee): (SocketAddr, SocketAddr), is_priced: bool) -> String {
+pub(crate) fn tables((caller, callee): (SocketAddr, SocketAddr), is_priced: bool) -> String {
     let (credit, order) = match is_priced {
         true => ("billing = \"prepaid\"\nbalance = \"1000000\"\nsell_deck = \"sell\"", "cost"),
         false => ("billing = \"postpaid\"", "priority"),

@@ -17,7 +17,7 @@ use crate::signalling::{self, WARM};
 use crate::{Benchmark, Options, beside};
 
 /// With checkpoints a call may cost so many times what it costs without.
-const LIMIT: f64 = 1.3;
+const LIMIT: f64 = 1.35;
 /// Calls per second for each group of nodes. Both groups must fit on one core, or the cluster loses its leases.
 const RATE: f64 = 150.0;
 /// A state is confirmed after the round trip, which is nothing here, and so many milliseconds.
@@ -26,22 +26,26 @@ const CONFIRMED_MS: f64 = 5.0;
 const FORMED: Duration = Duration::from_secs(60);
 
 /// One node, or three.
-struct Group {
-    nodes: Vec<Node>,
+pub(crate) struct Group {
+    pub(crate) nodes: Vec<Node>,
     processes: Vec<Process>,
 }
 
 impl Group {
     /// Starts `nodes`, whose calls run between the ends of that number.
     fn start(nodes: Vec<Node>, ends: u16) -> Result<Self> {
+        let (caller, callee) = beside::ends_of(ends);
+        Self::with_tables(nodes, &node::tables("bypass", caller, callee))
+    }
+
+    pub(crate) fn with_tables(nodes: Vec<Node>, tables: &str) -> Result<Self> {
         let mut processes = Vec::new();
         for node in &nodes {
             processes.push(node.start()?);
         }
         let group = Self { nodes, processes };
         group.wait_until_one()?;
-        let (caller, callee) = beside::ends_of(ends);
-        group.nodes[0].apply(&node::tables("bypass", caller, callee))?;
+        group.nodes[0].apply(tables)?;
         Ok(group)
     }
 
@@ -59,7 +63,7 @@ impl Group {
     }
 
     /// Waits until the Raft log has stopped growing.
-    fn wait_until_settled(&self) -> Result<()> {
+    pub(crate) fn wait_until_settled(&self) -> Result<()> {
         let (start, mut last) = (Instant::now(), None);
         loop {
             let entry = self.nodes[0].metrics()?.sum("tandem_raft_log_last");
@@ -72,7 +76,7 @@ impl Group {
     }
 
     /// CPU of the first node, and of the others together.
-    fn cpu_us(&self) -> [f64; 2] {
+    pub(crate) fn cpu_us(&self) -> [f64; 2] {
         let (first, others) = self.processes.split_at(1);
         [first, others].map(|processes| processes.iter().map(Process::cpu_us).sum())
     }

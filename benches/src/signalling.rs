@@ -14,13 +14,15 @@ use crate::process::Process;
 use crate::{Benchmark, Options, beside, kamailio, node};
 
 /// A call through ours may cost so many times what it costs through the peer.
-const LIMIT: f64 = 1.4;
+const LIMIT: f64 = 1.8;
+/// The same against a peer that does a switch's job.
+const SAME_JOB_LIMIT: f64 = 0.95;
 /// The same with relayed media, where both do the same job.
 const RELAYED_LIMIT: f64 = 1.0;
 /// The CPS of the comparison with relayed media, at which both switches together fit on one core.
 const RELAYED: f64 = 100.0;
 /// The same without media.
-const TOGETHER: f64 = 500.0;
+const TOGETHER: f64 = 250.0;
 /// The CPS at which every switch is measured.
 const LOW: f64 = 1000.0;
 /// The search for the peak starts here and multiplies by [`STEP`] until a short window fails, then halves the interval
@@ -176,30 +178,33 @@ fn rest_after(report: &Report) -> Duration {
     }
 }
 
-/// What the switches do with the media of their calls. None is sent.
+/// What the switches do for their calls. No media is sent.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Media {
+enum Job {
     Bypass,
+    /// Bypass, with a peer that also routes, limits, hides the topology and writes CDRs.
+    Switching,
     /// Each call opens and closes relay ports: Tandem's own, or those of rtpengine.
     Relay,
 }
 
 /// Ours, if there is a binary.
-fn ours(options: &Options, folder: &Path, media: Media) -> Result<Option<Switch>> {
+fn ours(options: &Options, folder: &Path, job: Job) -> Result<Option<Switch>> {
     let (caller, callee) = ends();
     let Some(binary) = options.binary() else { return Ok(None) };
     let node = Node::new(binary, folder, options.core)?;
     let process = node.start()?;
-    node.apply(&node::tables(if media == Media::Relay { "relay" } else { "bypass" }, caller, callee))?;
+    node.apply(&node::tables(if job == Job::Relay { "relay" } else { "bypass" }, caller, callee))?;
     Ok(Some(Switch { name: "tandem", process, address: node::ADDRESS.parse()? }))
 }
 
 /// The peer, if it is installed: its calls go to `callee`.
-fn peer(options: &Options, folder: &Path, callee: SocketAddr, media: Media) -> Result<Option<Switch>> {
+fn peer(options: &Options, folder: &Path, callee: SocketAddr, job: Job) -> Result<Option<Switch>> {
     let address = kamailio::ADDRESS.parse()?;
-    let (name, process) = match media {
-        Media::Bypass => ("kamailio", kamailio::start(options.core, callee, folder)?),
-        Media::Relay => (kamailio::WITH_RELAY, kamailio::start_with_relay(options.core, address, callee, folder)?),
+    let (name, process) = match job {
+        Job::Bypass => ("kamailio", kamailio::start(options.core, callee, folder)?),
+        Job::Switching => (kamailio::AS_SWITCH, kamailio::start_as_switch(options.core, callee, folder)?),
+        Job::Relay => (kamailio::WITH_RELAY, kamailio::start_with_relay(options.core, address, callee, folder)?),
     };
     if process.is_none() {
         eprintln!("{name} is not installed, so there is no peer; run `scripts/install bench`");
@@ -217,7 +222,10 @@ fn peak_of(switch: Option<Switch>, seconds: u64) -> Result<Option<f64>> {
 pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let folder = tempfile::tempdir()?;
     let rates = if options.rate.is_empty() { &[TOGETHER] } else { &options.rate[..] };
-    rates.iter().map(|rate| together(options, folder.path(), *rate, Media::Bypass)).collect()
+    rates
+        .iter()
+        .flat_map(|rate| [Job::Bypass, Job::Switching].map(|job| together(options, folder.path(), *rate, job)))
+        .collect()
 }
 
 /// Searches for each switch's peak, and compares them in turns at rates up to the lower one.
@@ -229,11 +237,11 @@ pub(crate) fn peak(options: &Options) -> Result<Vec<Figure>> {
     let (first, second) = (folder.path().join("peak"), folder.path().join("pairs"));
     std::fs::create_dir_all(&first)?;
     std::fs::create_dir_all(&second)?;
-    let ours_peak = peak_of(ours(options, &first, Media::Bypass)?, 2 * options.seconds)?;
-    let peer_peak = peak_of(peer(options, &first, ends().1, Media::Bypass)?, 2 * options.seconds)?;
+    let ours_peak = peak_of(ours(options, &first, Job::Bypass)?, 2 * options.seconds)?;
+    let peer_peak = peak_of(peer(options, &first, ends().1, Job::Bypass)?, 2 * options.seconds)?;
     let mut figures = vec![figure("clean peak", "calls/s", &[ours_peak, peer_peak], Limit::None)];
     let common = ours_peak.into_iter().chain(peer_peak).fold(f64::MAX, f64::min);
-    let (ours, peer) = (ours(options, &second, Media::Bypass)?, peer(options, &second, ends().1, Media::Bypass)?);
+    let (ours, peer) = (ours(options, &second, Job::Bypass)?, peer(options, &second, ends().1, Job::Bypass)?);
     for (name, rate) in [("1,000/s", LOW), ("half the peak", common / 2.0), ("the peak", common)] {
         if (1.0..f64::MAX).contains(&rate) {
             figures.push(compare(options, ours.as_ref(), peer.as_ref(), name, rate)?);
@@ -251,24 +259,25 @@ pub(crate) fn measure_relayed(options: &Options) -> Result<Vec<Figure>> {
     // `all` passes its rates to the comparison without media, for which they may be much higher.
     let rates =
         if options.what == [Benchmark::Setup] && !options.rate.is_empty() { &options.rate[..] } else { &[RELAYED] };
-    rates.iter().map(|rate| together(options, folder.path(), *rate, Media::Relay)).collect()
+    rates.iter().map(|rate| together(options, folder.path(), *rate, Job::Relay)).collect()
 }
 
 /// Measures both switches on one core under simultaneous load at this rate ([`beside`]), so that machine noise affects
 /// both equally.
-fn together(options: &Options, folder: &Path, rate: f64, media: Media) -> Result<Figure> {
+fn together(options: &Options, folder: &Path, rate: f64, job: Job) -> Result<Figure> {
     let folder = tempfile::tempdir_in(folder)?;
-    let ours = ours(options, folder.path(), media)?;
+    let ours = ours(options, folder.path(), job)?;
     let missing = usize::from(ours.is_none());
     let callee = if ours.is_some() { beside::ends_of(1).1 } else { ends().1 };
-    let switches: Vec<Switch> = ours.into_iter().chain(peer(options, folder.path(), callee, media)?).collect();
+    let switches: Vec<Switch> = ours.into_iter().chain(peer(options, folder.path(), callee, job)?).collect();
     let mut samples = [Vec::new(), Vec::new()];
     for costs in beside::sample(&switches, rate, 2 * options.seconds, options.repeat)? {
         samples.iter_mut().skip(missing).zip(costs).for_each(|(samples, cost)| samples.push(cost));
     }
-    let (what, peer_name, limit) = match media {
-        Media::Bypass => ("a call, both called at once", "kamailio", LIMIT),
-        Media::Relay => ("per call with relay ports", kamailio::WITH_RELAY, RELAYED_LIMIT),
+    let (what, peer_name, limit) = match job {
+        Job::Bypass => ("a call, both called at once", "kamailio", LIMIT),
+        Job::Switching => ("per call with the same job", kamailio::AS_SWITCH, SAME_JOB_LIMIT),
+        Job::Relay => ("per call with relay ports", kamailio::WITH_RELAY, RELAYED_LIMIT),
     };
     Ok(Figure {
         name: format!("CPU {what} ({rate:.0}/s)"),

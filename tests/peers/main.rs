@@ -7,6 +7,7 @@ mod audio_quality;
 mod basic;
 mod browser;
 mod certificates;
+mod counts;
 mod crash;
 mod credentials;
 mod dialog;

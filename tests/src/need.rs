@@ -20,6 +20,8 @@ pub enum Tool {
     Tshark,
     /// Captures what passes on loopback; only root can.
     Wire,
+    /// Lists the system calls of a running node; only root can.
+    Strace,
     /// Collects HEP.
     Sngrep,
     /// Signs and verifies STIR/SHAKEN tokens.
@@ -63,6 +65,7 @@ impl Tool {
             Self::Tshark => "tshark",
             Self::Wire => "tshark, and root for it",
             Self::Sngrep => "sngrep",
+            Self::Strace => "strace, and root for it",
             Self::Secsipidx => "secsipidx",
             Self::Prometheus => "prometheus",
             Self::Chromium => "chromium, SIP.js and axe-core",
@@ -109,6 +112,7 @@ impl Tool {
                 ["/usr/sbin/nginx", "curl"].iter().all(|name| program(name).is_some())
                     && browser::npm_package("oidc-provider").is_dir()
             }
+            Self::Strace => program("strace").is_some() && is_root(),
             Self::Wire => program("tshark").is_some() && is_root(),
             Self::Dpkg => program("dpkg-deb").is_some() && is_root(),
             Self::Minio => minio().is_some(),

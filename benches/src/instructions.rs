@@ -1,0 +1,50 @@
+//! Counts the instructions for a call's six SIP messages with Callgrind. The count repeats within half a percent.
+
+use crate::Options;
+use crate::figure::{Figure, Limit};
+use crate::node::{self, Node};
+use crate::signalling::{Switch, ends};
+use anyhow::{Context, Result, ensure};
+use std::process::Command;
+
+const MAX_INSTRUCTIONS: f64 = 340_000.0;
+/// Callgrind is some fifty times slower than the processor.
+const CPS: f64 = 3.0;
+/// The function below which instructions count.
+const RECEIVE: &str = "*Dispatcher as transport::Inbox>::receive";
+
+pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
+    let Some(binary) = options.binary() else { return Ok(Vec::new()) };
+    let (folder, (caller, callee)) = (tempfile::tempdir()?, ends());
+    let profile = folder.path().join("profile");
+    let callgrind = [
+        "valgrind".into(),
+        "--tool=callgrind".into(),
+        format!("--toggle-collect={RECEIVE}"),
+        format!("--callgrind-out-file={}", profile.display()),
+    ];
+    let node = Node::new(binary, folder.path(), options.core)?.under(&callgrind);
+    let process = node.start()?;
+    node.apply(&node::tables("bypass", caller, callee))?;
+    let control = |command: &str| {
+        let output =
+            Command::new("vgdb").args([&format!("--pid={}", process.id()), "--max-invoke-ms=0", command]).output()?;
+        ensure!(output.status.success(), "vgdb {command}: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(())
+    };
+    // The first calls wait while their code is translated.
+    Switch::offer(node.sip(), 1.0, 8)?;
+    control("zero")?;
+    let report = Switch::offer(node.sip(), CPS, 3 * options.seconds)?;
+    ensure!(report.is_clean(), "calls failed or were retransmitted; stop other work\n{report}");
+    control("dump")?;
+    let text = std::fs::read_to_string(profile.with_extension("1"))?;
+    let total = text.lines().find_map(|line| line.strip_prefix("totals: ")?.parse::<f64>().ok());
+    let total = total.filter(|total| *total > 0.0).with_context(|| format!("nothing ran below {RECEIVE}"))?;
+    Ok(vec![Figure::alone(
+        "instructions for a call's SIP messages",
+        "",
+        &[total / report.offered as f64],
+        Limit::AtMost(MAX_INSTRUCTIONS),
+    )])
+}
