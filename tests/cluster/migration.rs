@@ -38,7 +38,8 @@ fn a_business_is_imported_proved_and_settled_as_the_guides_say() {
     for heading in ["2. Import", "3. Prove the tables", "4. Cut over"] {
         typed(&lab, &node, &guide, heading);
     }
-    assert_eq!(crate::accounts::balance(&node.json(&["accounts"]), "acme"), -1_250_400_000);
+    let balance = || crate::accounts::balance(&node.json(&["accounts"]), "acme");
+    wait_until("the opening balance is posted", STORE_TIMEOUT, || balance() == -1_250_400_000);
 
     wait_until("the store is complete", STORE_TIMEOUT, || node.cli(&["rerate", "2020-12"]).0 == Some(0));
     typed(&lab, &node, &guide, "Go back");
@@ -46,5 +47,5 @@ fn a_business_is_imported_proved_and_settled_as_the_guides_say() {
     for heading in ["Correct costs", "Close periods", "Net a partner that buys and sells"] {
         typed(&lab, &node, &vendors, heading);
     }
-    assert_eq!(crate::accounts::balance(&node.json(&["accounts"]), "acme"), -270_250_000);
+    assert_eq!(balance(), -270_250_000);
 }

@@ -39,7 +39,7 @@ fn by() -> Signature {
 async fn an_import_is_one_revision_and_can_be_rolled_back() {
     let mut fleet = Fleet::new(3, true).await;
     let importer = fleet.follower().await;
-    let rows = std::iter::once(vec![deck()]).chain(rates(6_000, "0.0100"));
+    let rows = std::iter::once(vec![deck()]).chain(rates(30_000, "0.0100"));
     let mut seen = Vec::new();
     let import = Import { by: by(), ..Import::default() };
     let revision = importer
@@ -51,12 +51,12 @@ async fn an_import_is_one_revision_and_can_be_rolled_back() {
         .await
         .unwrap();
     assert_eq!(revision, 1);
-    assert!(seen.len() > 3 && seen.last().unwrap().committing && seen.last().unwrap().staged == 6_001);
+    assert!(seen.len() > 3 && seen.last().unwrap().committing && seen.last().unwrap().staged == 30_001);
     let info = importer.handle.history()[0].clone();
-    assert_eq!((info.added, info.who.as_str()), (6_001, "import"));
+    assert_eq!((info.added, info.who.as_str()), (30_001, "import"));
     let count = |fleet: &Fleet| fleet.node(1).handle.view().tables().decks()["buy"].rates().count();
     fleet.agree().await;
-    assert_eq!(count(&fleet), 6_000);
+    assert_eq!(count(&fleet), 30_000);
 
     // The deck becomes what is imported; its head stays.
     let import = Import { replace: vec![RowKey::Deck("buy".into())], by: by(), expect: Some(1), ..Import::default() };
@@ -65,13 +65,13 @@ async fn an_import_is_one_revision_and_can_be_rolled_back() {
     fleet.agree().await;
     assert_eq!(count(&fleet), 4_000);
     let info = fleet.node(3).handle.history()[1].clone();
-    assert_eq!((info.added, info.changed, info.deleted), (0, 4_000, 2_000));
+    assert_eq!((info.added, info.changed, info.deleted), (0, 4_000, 26_000));
     let error = fleet.node(3).handle.import(rates(10, "0.0300"), import, |_| ()).await.unwrap_err();
     assert!(matches!(error, Error::Moved { expected: 1, found: 2 }), "{error}");
 
     fleet.node(3).handle.rollback(1, Signature::default(), false).await.unwrap();
     fleet.agree().await;
-    assert_eq!(count(&fleet), 6_000);
+    assert_eq!(count(&fleet), 30_000);
     fleet.stop(2).await;
     fleet.start(2).await;
     fleet.agree().await;
@@ -149,7 +149,7 @@ async fn an_import_outlives_its_leader() {
     let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
     let importer = fleet.node(others[0]).handle.clone();
     let (net, mut parted) = (fleet.net.clone(), false);
-    let rows = std::iter::once(vec![deck()]).chain(rates(6_000, "0.0100"));
+    let rows = std::iter::once(vec![deck()]).chain(rates(30_000, "0.0100"));
     let revision = importer
         .import(rows, Import::default(), |progress| {
             if progress.staged > 0 && !parted {
@@ -163,7 +163,7 @@ async fn an_import_outlives_its_leader() {
     fleet.net.heal();
     until("all have it", || fleet.up().all(|node| node.handle.revision() == 1)).await;
     fleet.agree().await;
-    assert_eq!(fleet.node(leader).handle.view().tables().decks()["buy"].rates().count(), 6_000);
+    assert_eq!(fleet.node(leader).handle.view().tables().decks()["buy"].rates().count(), 30_000);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
