@@ -17,8 +17,13 @@ fn seeds() -> std::ops::Range<u64> {
 /// Nodes 1 to 5 are the voters.
 const LARGE: [&str; 9] = ["a", "b", "c", "a", "b", "c", "a", "b", "c"];
 
+/// How many incarnations were fenced. The leader repeats a fence whose result was lost, which changes nothing.
 fn fences(world: &World) -> usize {
-    world.made.iter().filter(|(_, change)| matches!(change, ClusterChange::Fence { .. })).count()
+    let fenced = world.made.iter().filter_map(|(_, change)| {
+        let ClusterChange::Fence { node, incarnation, .. } = change else { return None };
+        Some((node, incarnation))
+    });
+    fenced.collect::<std::collections::BTreeSet<_>>().len()
 }
 
 fn all_served(world: &World) -> bool {
