@@ -95,6 +95,12 @@ fn full_size_kill_of_the_leader() {
 }
 
 #[test]
+#[ignore = "a benchmark"]
+fn figure_200_calls_on_a_killed_leader() {
+    faults::survive(Size { rate: 34, ..FULL }, Fault::KillLeader);
+}
+
+#[test]
 #[ignore = "takes a minute and the whole machine"]
 fn full_size_pause() {
     faults::survive(FULL, Fault::Pause);

@@ -73,10 +73,12 @@ fn figure_closing_a_thousand_accounts_with_a_million_cdrs() {
     let month = month.strftime("%Y-%m").to_string();
     let is_complete =
         |node: &Node<'_>| node.cli(&["invoices", "close", &month, "--account", "c0", "--dry-run"]).0 == Some(0);
+    let began = Instant::now();
     node.restart();
     wait_until("the CDRs are loaded", Duration::from_secs(900), || {
         node.metric("tandem_history_rows", "") >= f64::from(count) && is_complete(&node)
     });
+    report(&format!("loaded {count} CDRs in {} s", began.elapsed().as_secs()));
     // Resets the peak, so that it is that of closing and not of loading.
     std::fs::write(format!("/proc/{}/clear_refs", node.id()), "5").expect("our own process");
 
