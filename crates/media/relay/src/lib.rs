@@ -12,6 +12,7 @@
 mod command;
 mod counters;
 mod dtls_timers;
+mod ended_streams;
 mod error;
 mod event;
 mod fork;

@@ -3,8 +3,10 @@
 //! Allocation is FIFO, so a pair stays unused as long as possible and late packets from its previous call do not reach
 //! a new one. Only [parked](crate::parked_ports) pairs, which are watched for such packets, are reused sooner.
 
+use crate::ended_streams::EndedStreams;
 use crate::interfaces::Interfaces;
 use crate::{Options, Port};
+use rustc_hash::FxHashMap;
 use std::collections::{HashSet, VecDeque};
 use std::net::IpAddr;
 
@@ -27,6 +29,7 @@ pub(crate) struct PortPool {
     free: Vec<VecDeque<Pair>>,
     /// The number of pairs per address that are reserved for emergency calls.
     reserved: usize,
+    pub(crate) ended_streams: FxHashMap<Pair, EndedStreams>,
 }
 
 impl PortPool {
@@ -39,7 +42,7 @@ impl PortPool {
             let start = options.start.checked_rem(row.len()).unwrap_or(0);
             row.rotate_left(start);
         }
-        Self { free, reserved: (options.pairs().count() / 100).min(RESERVED) }
+        Self { free, reserved: (options.pairs().count() / 100).min(RESERVED), ended_streams: FxHashMap::default() }
     }
 
     /// Whether an address that `peer` can reach has a free pair besides the reserved ones.

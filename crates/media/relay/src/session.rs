@@ -17,6 +17,7 @@ mod rtcp_dtls;
 mod rtp;
 mod stream;
 
+use crate::ended_streams::EndedStreams;
 use crate::{Component, Event, Reason, Side, Update};
 use arrival::Arrival;
 use dtls::Identity;
@@ -156,6 +157,16 @@ impl Session {
     /// effect with the next SDP update.
     pub fn latch_from(&mut self, networks: Arc<[crate::Network]>) {
         self.own.latch_from = networks;
+    }
+
+    /// Ignores the streams of earlier calls, given for side A and side B of each stream.
+    pub(crate) fn ignore_streams(&mut self, ended: impl Iterator<Item = EndedStreams>) {
+        self.streams.iter_mut().flat_map(Stream::latches).zip(ended).for_each(|(latch, ended)| latch.ended = ended);
+    }
+
+    /// The streams that the next calls on these ports must ignore, in the same order.
+    pub(crate) fn streams_after_release(&mut self) -> impl Iterator<Item = EndedStreams> {
+        self.streams.iter_mut().flat_map(Stream::latches).map(|latch| latch.streams_after_release())
     }
 
     /// Appends an unconfigured stream, unless there are already [`MAX_STREAMS`].

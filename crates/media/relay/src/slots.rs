@@ -1,8 +1,9 @@
 //! One worker's sessions, indexed by their sockets' tokens.
 
+use crate::ended_streams::EndedStreams;
 use crate::event::{Events, Tap};
 use crate::listeners::Listeners;
-use crate::port_pool::Pair;
+use crate::port_pool::{Pair, PortPool};
 use crate::session::Session;
 use crate::shared_sockets::SharedPort;
 use crate::socket::MediaSocket;
@@ -109,6 +110,20 @@ pub(crate) struct Slot {
     pub(crate) listeners: Option<Box<Listeners>>,
     /// The last [`crate::Event::SurvivesCrash`].
     pub(crate) survives_crash: bool,
+}
+
+impl Slot {
+    /// Ignores the streams of earlier calls on the session's ports.
+    pub(crate) fn ignore_ended_streams(&mut self, pool: &PortPool) {
+        let ended = |endpoint: &Endpoint| pool.ended_streams.get(&endpoint.pair).copied().unwrap_or_default();
+        self.session.ignore_streams(self.endpoints.iter().flatten().map(ended));
+    }
+
+    /// The streams that the next call on each of the session's ports must ignore.
+    pub(crate) fn streams_after_release(&mut self) -> SmallVec<[(Pair, EndedStreams); 2]> {
+        let pairs = self.endpoints.iter().flatten().map(|endpoint| endpoint.pair);
+        pairs.zip(self.session.streams_after_release()).collect()
+    }
 }
 
 /// Identifies one socket by slot, stream, side and component.

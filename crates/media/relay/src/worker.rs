@@ -260,7 +260,7 @@ impl Worker {
             self.note_change(id);
         }
         let ready = smallvec![[[0; 2]; 2]; endpoints.len()];
-        self.insert(Box::new(Slot {
+        let mut slot = Box::new(Slot {
             id,
             session,
             endpoints,
@@ -271,7 +271,9 @@ impl Worker {
             service: None,
             listeners: None,
             survives_crash: false,
-        }));
+        });
+        slot.ignore_ended_streams(&self.handle.shared.pool.lock());
+        self.insert(slot);
     }
 
     fn watch(&mut self, index: u32) -> io::Result<()> {
@@ -289,8 +291,10 @@ impl Worker {
     fn change(&mut self, id: SessionId, change: Change) {
         let Change { endpoints: changes, hosts } = change;
         self.note_change(id);
+        let mut streams = SmallVec::new();
         if let Some(slot) = self.slots.by_id(id) {
             slot.session.expect(hosts);
+            streams = slot.streams_after_release();
         }
         let mut old: SmallVec<[Endpoint; 2]> = SmallVec::new();
         match self.slots.index_of(id) {
@@ -300,6 +304,12 @@ impl Worker {
                 }
             }
             None => old.extend(changes.into_iter().flatten().flatten()),
+        }
+        if let Some(slot) = self.slots.by_id(id) {
+            let mut pool = self.handle.shared.pool.lock();
+            streams.retain(|(pair, _)| old.iter().any(|endpoint| endpoint.pair == *pair));
+            pool.ended_streams.extend(streams);
+            slot.ignore_ended_streams(&pool);
         }
         self.handle.shared.give_back(old);
     }
@@ -421,6 +431,7 @@ impl Worker {
                 (slot.events)(event);
             }
             let stats = slot.session.stats(now);
+            self.handle.shared.pool.lock().ended_streams.extend(slot.streams_after_release());
             slot.endpoints.drain(..).flatten().for_each(|endpoint| self.park(now, endpoint));
             release(&self.handle, self.index, slot.endpoints, &slot.events, stats);
         }

@@ -14,6 +14,7 @@
 //! networks. There it must first send two consecutive packets of one SSRC, so a port scan never latches.
 
 use crate::Network;
+use crate::ended_streams::EndedStreams;
 use primitives::clock::Instant;
 use primitives::ip::Realm;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -103,6 +104,7 @@ pub(super) struct Learn {
     /// The time of the last SDP change or of the answer.
     signalled_at: Instant,
     extra: Option<Box<Extra>>,
+    pub(super) ended: EndedStreams,
 }
 
 /// The addresses that most parties never have.
@@ -180,13 +182,13 @@ impl Learn {
     }
 
     fn restarted(&self, now: Instant) -> Self {
-        Self { sip: self.sip, last: self.last, signalled_at: now, lost: i32::MIN, ..Self::default() }
+        Self { sip: self.sip, last: self.last, signalled_at: now, ended: self.ended, lost: i32::MIN, ..Self::default() }
     }
 
     /// Resets the state for a new, unknown party.
     pub(super) fn forget(&mut self) {
         let is_first = self.signalled.is_none() && self.source.is_none();
-        *self = Self { sip: self.sip.filter(|_| is_first), ..Self::default() };
+        *self = Self { sip: self.sip.filter(|_| is_first), ended: self.ended, ..Self::default() };
     }
 
     /// Reopens the latching window after the answer or a change in the party's SDP.
@@ -225,6 +227,11 @@ impl Learn {
     /// The latched source.
     pub(super) const fn latched(&self) -> Option<SocketAddr> {
         self.source
+    }
+
+    /// The streams that the port's next call must ignore.
+    pub(super) fn streams_after_release(&self) -> EndedStreams {
+        self.source.zip(self.last).map_or(self.ended, |(source, last)| self.ended.with(source, last.ssrc))
     }
 
     /// The IP address of the latched source.
@@ -343,6 +350,11 @@ impl Learn {
     ) -> bool {
         let fit = self.fit(source);
         let goes_on = numbers.zip(self.last).is_some_and(|(numbers, last)| numbers.follows(last));
+        if fit != Fit::Exact && !goes_on && numbers.is_some_and(|numbers| self.ended.recognise(source, numbers.ssrc)) {
+            // Its RTCP may have come first.
+            self.set_extra(Extra { sign: self.extra().sign.filter(|sign| *sign != source), ..*self.extra() });
+            return false;
+        }
         let Some(bound) = self.source else {
             return (fit > Fit::Stranger || goes_on || probation.confirms(source, fit, numbers))
                 && self.bind(source, None);

@@ -202,6 +202,11 @@ impl Stream {
         self.parties.iter_mut().zip(hosts).for_each(|(party, host)| party.rtp.expect(host));
     }
 
+    /// The RTP latching of side A and side B.
+    pub(super) fn latches(&mut self) -> impl Iterator<Item = &mut Learn> {
+        self.parties.iter_mut().map(|party| &mut party.rtp)
+    }
+
     /// Supplies the resolved address of a host in a side's SDP.
     pub(super) fn locate(&mut self, now: Instant, side: Side, name: &str, address: IpAddr) {
         let party = &mut self.parties[side.index()];

@@ -454,3 +454,26 @@ fn parked_ports_are_given_up_when_the_others_run_out() {
     let sessions = std::iter::from_fn(|| relay.handle().allocate(1, Box::new(drop)).ok());
     assert_eq!(sessions.count(), 130);
 }
+
+#[test]
+fn stream_of_an_ended_call_never_latches_in_later_calls_on_its_port() {
+    let relay = Relay::start(options(62, 30000..=30003)).expect("started");
+    let end = |call: &Call| {
+        relay.handle().release(call.id);
+        while !matches!(call.event(), Event::Released(_)) {}
+    };
+    let ended = call(&relay);
+    ended.send_media(Side::A, &rtp(1, b"private"));
+    end(&ended);
+    // Like callers behind NAT, these send from other ports than they signal.
+    let callers = [party(), party(), party()];
+    for caller in &callers {
+        let mut next = call(&relay);
+        assert_eq!(next.local, ended.local);
+        next.parties[0] = caller.try_clone().expect("cloned");
+        ended.parties[0].send_to(&rtp(2, b"private"), ended.local[0]).expect("sent");
+        assert_eq!(next.send_media(Side::A, &rtp(9, b"new")).0, rtp(9, b"new"));
+        assert_eq!(next.send_media(Side::B, &rtp(9, b"reply")).0, rtp(9, b"reply"));
+        end(&next);
+    }
+}
