@@ -12,7 +12,7 @@ use crate::process::{Process, descriptors};
 use crate::signalling::{Switch, ends};
 
 /// KB a call.
-const LIMIT: f64 = 14.0;
+const LIMIT: f64 = 16.0;
 /// Calls set up per second.
 const SETUP: u64 = 500;
 

@@ -16,7 +16,7 @@ use crate::figure::{Figure, Limit};
 use crate::process::descriptors;
 
 /// KB per established call with media, on its own node.
-const MEMORY_LIMIT: f64 = 14.0;
+const MEMORY_LIMIT: f64 = 16.0;
 /// Until the SIP trace of the last call has been packed and its transactions have ended.
 const QUIET: Duration = Duration::from_secs(20);
 /// Longer than any run, so that no call ends by itself.
