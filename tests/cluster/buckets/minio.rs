@@ -40,7 +40,7 @@ pub(super) fn with_minio(scheme: &str, test: impl FnOnce(&Minio<'_>) + Send) {
     let url = format!("{scheme}://s3.test:9000");
     let minio = Minio {
         lab: &lab,
-        agent: net::http::client(&url, Some(&ca), WAIT).build().into(),
+        agent: net::http::client(net::http::config(WAIT), Some(&ca)),
         bucket: Bucket::new(url.parse().expect("a URL"), UrlStyle::Path, "acme", REGION).expect("a bucket"),
         keys: Credentials::new(USER, PASSWORD),
     };

@@ -4,6 +4,7 @@
 //! same at startup, in a configuration check and on certificate reload.
 
 pub mod trust;
+mod verifier;
 
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;

@@ -1,15 +1,18 @@
 //! The HTTP client of webhooks, lookups, CDR sinks, recordings, certificate downloads and the commands. It blocks.
 
-use crate::certificates::trust::{Authorities, trusted};
+mod tls;
+
+use crate::certificates::trust::Authorities;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use percent_encoding::percent_decode_str;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 use ureq::config::ConfigBuilder;
 use ureq::http::{Request, Response};
 use ureq::middleware::MiddlewareNext;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::typestate::AgentScope;
+use ureq::unversioned::resolver::{DefaultResolver, Resolver};
+use ureq::unversioned::transport::{Connector as _, TcpConnector};
 use ureq::{Body, SendBody};
 
 /// A simulation's replacement for all HTTP servers.
@@ -22,28 +25,37 @@ pub fn simulate(servers: Servers) {
     let _ = SIMULATED.set(servers);
 }
 
-/// Configures a client for the URLs that begin with `base`. A request may take `timeout`, including its response's body.
+/// Configures a [`client`]. A request may take `timeout`, including its response's body.
 ///
 /// The client follows no redirect and uses no proxy, because either would reach a server that the operator has not
-/// approved. Every status is returned as a response. It trusts `ca`, or else the system's and the node's private CAs.
-pub fn client(base: &str, ca: Option<&Authorities>, timeout: Duration) -> ConfigBuilder<AgentScope> {
-    // Reading the system's CAs takes milliseconds.
-    let roots = if base.starts_with("http:") { Vec::new() } else { trusted(ca) };
-    let roots = roots.iter().map(|root| Certificate::from_der(root).to_owned()).collect();
-    let tls = TlsConfig::builder()
-        .root_certs(RootCerts::Specific(Arc::new(roots)))
-        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()));
+/// approved. Every status is returned as a response.
+pub fn config(timeout: Duration) -> ConfigBuilder<AgentScope> {
     let config = ureq::Agent::config_builder()
         .http_status_as_error(false)
         .timeout_global(Some(timeout))
         .max_redirects(0)
         .proxy(None)
-        .user_agent(concat!("Tandem/", env!("CARGO_PKG_VERSION")))
-        .tls_config(tls.build());
+        .user_agent(concat!("Tandem/", env!("CARGO_PKG_VERSION")));
     match SIMULATED.get() {
         Some(servers) => config.middleware(*servers),
         None => config,
     }
+}
+
+/// A client that trusts `ca`, or else the system's and the node's private CAs.
+#[must_use]
+pub fn client(config: ConfigBuilder<AgentScope>, ca: Option<&Authorities>) -> ureq::Agent {
+    client_with_resolver(config, ca, DefaultResolver::default())
+}
+
+/// A [`client`] that connects only to the addresses that `resolver` returns.
+pub fn client_with_resolver(
+    config: ConfigBuilder<AgentScope>,
+    ca: Option<&Authorities>,
+    resolver: impl Resolver,
+) -> ureq::Agent {
+    let tls = tls::TlsConnector { ca: ca.cloned(), config: OnceLock::new() };
+    ureq::Agent::with_parts(config.build(), ().chain(TcpConnector::default()).chain(tls), resolver)
 }
 
 /// The Authorization value for a URL with `user:password@` (RFC 7617). The HTTP client would send both still
@@ -62,6 +74,7 @@ mod tests {
     use super::*;
     use rustls::pki_types::PrivatePkcs8KeyDer;
     use std::io::{BufRead as _, BufReader, Write as _};
+    use std::sync::Arc;
 
     #[test]
     fn private_ca_is_trusted_unless_a_client_has_its_own() {
@@ -82,7 +95,7 @@ mod tests {
         });
         let status = |pem: Option<String>| {
             let ca = pem.map(|pem| Authorities::from_pem(pem.as_bytes()).unwrap());
-            let agent = ureq::Agent::from(client(&url, ca.as_ref(), Duration::from_secs(30)).build());
+            let agent = client(config(Duration::from_secs(30)), ca.as_ref());
             agent.get(&url).call().ok().map(|response| response.status().as_u16())
         };
         assert_eq!((status(None), status(Some(own.cert.pem()))), (None, Some(302)));

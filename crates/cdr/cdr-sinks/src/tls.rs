@@ -3,13 +3,8 @@
 use crate::url::Options;
 use net::certificates::trust::{self, Authorities};
 use net::certificates::{self, Named};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
+use rustls::ClientConfig;
 use rustls::sign::SingleCertAndKey;
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -54,14 +49,10 @@ impl Tls {
     /// Reads the files. Each connection does so, and thereby uses renewed certificates.
     pub(crate) fn load(&self) -> Result<ClientConfig, String> {
         let ca = self.ca.as_ref().map(|(key, path)| read_authorities(key, path)).transpose()?;
-        let mut config = trust::rustls_config(ca.as_ref());
-        if ca.is_some() {
-            let (trusted, mut roots) = (trust::trusted(ca.as_ref()), RootCertStore::empty());
-            roots.add_parsable_certificates(trusted.iter().cloned());
-            let algorithms = config.crypto_provider().signature_verification_algorithms;
-            let verifier = PrivateCa { trusted, roots, algorithms, checks_name: self.checks_name };
-            config.dangerous().set_certificate_verifier(Arc::new(verifier));
-        }
+        let mut config = match &ca {
+            Some(ca) if !self.checks_name => trust::rustls_config_for_any_name(ca),
+            ca => trust::rustls_config(ca.as_ref()),
+        };
         if let Some((certificate, key)) = &self.identity {
             let pair = certificates::pair(file("sslcert", certificate)?, file("sslkey", key)?);
             let pair = pair.map_err(|unfit| explain(unfit.key, &unfit.path, &unfit.what))?;
@@ -87,65 +78,4 @@ fn file<'p>(key: &'static str, path: &'p Path) -> Result<Named<'p>, String> {
 
 fn explain(key: &str, path: &Path, what: &str) -> String {
     format!("`{key}` {}: {what}", path.display())
-}
-
-/// Verifies a server against the operator's own CAs. Unlike the web's rules, it accepts what `openssl req -x509` makes
-/// by default: a certificate that is marked as a CA, and has its host only as the common name.
-#[derive(Debug)]
-struct PrivateCa {
-    trusted: Vec<CertificateDer<'static>>,
-    roots: RootCertStore,
-    algorithms: WebPkiSupportedAlgorithms,
-    checks_name: bool,
-}
-
-impl ServerCertVerifier for PrivateCa {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        _ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let parsed = ParsedCertificate::try_from(certificate)?;
-        let (_, fields) =
-            x509_parser::parse_x509_certificate(certificate).map_err(|_| CertificateError::BadEncoding)?;
-        let validity = fields.validity().not_before.timestamp()..=fields.validity().not_after.timestamp();
-        let is_pinned = validity.contains(&now.as_secs().cast_signed())
-            && self.trusted.iter().any(|trusted| trusted[..] == certificate[..]);
-        if !is_pinned {
-            verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, self.algorithms.all)?;
-        }
-        // RFC 6125 §6.4.4: the common name counts only without alternative names.
-        let common_name = fields.subject().iter_common_name().next().and_then(|common| common.as_str().ok());
-        let is_common_name = matches!(fields.subject_alternative_name(), Ok(None))
-            && common_name.is_some_and(|common| common.eq_ignore_ascii_case(&name.to_str()));
-        if self.checks_name && !is_common_name {
-            verify_server_name(&parsed, name)?;
-        }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
 }

@@ -35,9 +35,9 @@ impl Web {
         let uri: Uri = url.parse().map_err(|_| invalid())?;
         let scheme = uri.scheme_str().filter(|scheme| matches!(*scheme, "http" | "https")).ok_or_else(invalid)?;
         let host = uri.authority().and_then(|it| it.as_str().rsplit('@').next()).ok_or_else(invalid)?;
-        let config = net::http::client(url, ca, timeout).timeout_connect(Some(CONNECT_TIMEOUT));
+        let config = net::http::config(timeout).timeout_connect(Some(CONNECT_TIMEOUT));
         Ok(Self {
-            agent: config.build().into(),
+            agent: net::http::client(config, ca),
             origin: format!("{scheme}://{host}"),
             target: uri.query().map_or_else(|| uri.path().to_owned(), |query| format!("{}?{query}", uri.path())),
             authorization: net::http::basic_credentials(url),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ureq::config::Config;
 use ureq::http::Uri;
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
-use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
+use ureq::unversioned::transport::NextTimeout;
 
 /// Identifies the format, also to secret scanners.
 const PREFIX: &str = "tandem_join1_";
@@ -63,8 +63,8 @@ impl JoinToken {
         let ca = Authorities::from_pem(pem.as_bytes()).map_err(|_| Error::Token)?;
         let base = format!("https://{}", mesh::certs::dns_name(&self.node));
         let address = FixedAddress(format!("https://{}", self.address).parse().map_err(|_| Error::Token)?);
-        let config = net::http::client(&base, Some(&ca), TIMEOUT).build();
-        Ok((ureq::Agent::with_parts(config, DefaultConnector::new(), address), base))
+        let config = net::http::config(TIMEOUT);
+        Ok((net::http::client_with_resolver(config, Some(&ca), address), base))
     }
 }
 

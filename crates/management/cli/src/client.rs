@@ -105,13 +105,19 @@ impl Client {
 
     fn reach(base: &str, authorities: Option<&Authorities>, timeout: Duration) -> Self {
         // A reverse proxy may redirect, also from HTTP to HTTPS. The token is not sent to the new location.
-        let config = net::http::client("https:", authorities, timeout)
+        let config = net::http::config(timeout)
             .user_agent(api::CLI_USER_AGENT)
             .timeout_connect(Some(timeout.min(Duration::from_secs(5))))
-            .max_redirects(10)
-            .build();
+            .max_redirects(10);
         let base = base.trim_end_matches('/').to_owned();
-        Self { agent: config.into(), base, token: None, doubt: None, ca_pem: None, json: false }
+        Self {
+            agent: net::http::client(config, authorities),
+            base,
+            token: None,
+            doubt: None,
+            ca_pem: None,
+            json: false,
+        }
     }
 
     /// A starting node holds requests until it has joined its cluster, which may be never. Says so if that takes long.

@@ -116,8 +116,8 @@ impl Provider {
         })
     }
 
-    fn client(&self) -> ureq::Agent {
-        net::http::client(&self.options.issuer, None, TIMEOUT).accept("application/json").build().into()
+    fn client() -> ureq::Agent {
+        net::http::client(net::http::config(TIMEOUT).accept("application/json"), None)
     }
 
     fn metadata(&self) -> Result<Arc<Metadata>, String> {
@@ -125,7 +125,7 @@ impl Provider {
             return Ok(Arc::clone(known));
         }
         let url = format!("{}/.well-known/openid-configuration", self.options.issuer.trim_end_matches('/'));
-        let document = read(&url, self.client().get(&url).call())?;
+        let document = read(&url, Self::client().get(&url).call())?;
         let metadata: Arc<Metadata> = serde_json::from_value(document).map_err(|error| format!("{url}: {error}"))?;
         // OIDC Discovery §4.3.
         if metadata.issuer != self.options.issuer {
@@ -142,7 +142,7 @@ impl Provider {
     }
 
     fn claims(&self, attempt: &Attempt, code: &str) -> Result<Value, String> {
-        let (metadata, client) = (self.metadata()?, self.client());
+        let (metadata, client) = (self.metadata()?, Self::client());
         let tokens = self.redeem(&client, &metadata, attempt, code)?;
         let token = |name: &str| tokens[name].as_str().ok_or_else(|| format!("the token response has no `{name}`"));
         let keys = read(&metadata.jwks_uri, client.get(&metadata.jwks_uri).call())?;

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use ureq::config::Config;
 use ureq::http::Uri;
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
-use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
+use ureq::unversioned::transport::NextTimeout;
 
 /// The time limit of a download. It is longer than a call waits, so that a slow repository serves the next call.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -112,8 +112,8 @@ fn count(result: &'static str) {
 
 /// A client that follows no redirect and uses no proxy, because either would bypass the check of the address.
 fn agent(private_networks: Arc<[Cidr]>) -> ureq::Agent {
-    let config = net::http::client("https:", None, TIMEOUT).max_idle_connections(0);
-    ureq::Agent::with_parts(config.build(), DefaultConnector::new(), Permitted { private_networks })
+    let config = net::http::config(TIMEOUT).max_idle_connections(0);
+    net::http::client_with_resolver(config, None, Permitted { private_networks })
 }
 
 /// A resolver that returns only permitted addresses. The client connects to exactly these, so a name cannot change its

@@ -1,5 +1,6 @@
 //! The CAs that TLS clients trust.
 
+use super::verifier::ServerVerifier;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use std::path::PathBuf;
@@ -58,25 +59,30 @@ pub fn system() -> Vec<CertificateDer<'static>> {
     certificates
 }
 
-/// A TLS configuration for protocols other than HTTP, with these CAs or else the system's and the private ones.
+/// A TLS configuration with these CAs, or else the system's and the private ones.
 #[must_use]
 pub fn rustls_config(authorities: Option<&Authorities>) -> rustls::ClientConfig {
-    let mut roots = rustls::RootCertStore::empty();
-    roots.add_parsable_certificates(trusted(authorities));
+    config_with(match authorities {
+        Some(Authorities(own)) => ServerVerifier::new(own.to_vec(), Vec::new()),
+        None => ServerVerifier::new(PRIVATE.get().cloned().unwrap_or_default(), system()),
+    })
+}
+
+/// A TLS configuration that accepts any server with a certificate from these CAs, as libpq's `verify-ca` does.
+#[must_use]
+pub fn rustls_config_for_any_name(authorities: &Authorities) -> rustls::ClientConfig {
+    let mut verifier = ServerVerifier::new(authorities.0.to_vec(), Vec::new());
+    verifier.checks_name = false;
+    config_with(verifier)
+}
+
+fn config_with(verifier: ServerVerifier) -> rustls::ClientConfig {
     rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports the default TLS versions")
-        .with_root_certificates(roots)
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth()
-}
-
-/// These CAs, or else the system's and the private ones.
-#[must_use]
-pub fn trusted(authorities: Option<&Authorities>) -> Vec<CertificateDer<'static>> {
-    match authorities {
-        Some(Authorities(own)) => own.to_vec(),
-        None => system().into_iter().chain(PRIVATE.get().into_iter().flatten().cloned()).collect(),
-    }
 }
 
 #[cfg(test)]

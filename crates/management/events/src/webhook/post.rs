@@ -34,8 +34,8 @@ impl Client {
     /// A client that trusts the system's and the node's private CAs.
     #[must_use]
     pub fn new(url: &str) -> Self {
-        let config = net::http::client(url, None, TIMEOUT).max_idle_connections_per_host(super::window::CONCURRENT);
-        Self { agent: config.build().into(), url: url.into() }
+        let config = net::http::config(TIMEOUT).max_idle_connections_per_host(super::window::CONCURRENT);
+        Self { agent: net::http::client(config, None), url: url.into() }
     }
 
     /// Posts an unsigned body.

@@ -72,10 +72,10 @@ impl Transport {
             authorities.map_err(|error| ("recording.s3.ca", format!("{}: {error}", path.display())))
         };
         let ca = config.ca.as_ref().map(read).transpose()?;
-        let agent = net::http::client(&config.url, ca.as_ref(), Patience::USUAL.each)
+        let agent = net::http::config(Patience::USUAL.each)
             .max_idle_connections(CONNECTIONS)
             .max_idle_connections_per_host(CONNECTIONS);
-        Ok(Self { agent: agent.build().into(), keys })
+        Ok(Self { agent: net::http::client(agent, ca.as_ref()), keys })
     }
 
     /// Sends an idempotent request, signed again for each attempt, and `read`s the body of a successful response.

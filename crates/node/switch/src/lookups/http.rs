@@ -19,10 +19,10 @@ pub(super) struct Pool {
 
 impl Pool {
     pub(super) fn new(row: &Lookup) -> Self {
-        let config = net::http::client(&row.url, None, Duration::from_millis(row.timeout_ms.into()))
+        let config = net::http::config(Duration::from_millis(row.timeout_ms.into()))
             .max_idle_connections(CONCURRENT)
             .max_idle_connections_per_host(CONCURRENT);
-        Self { agent: config.build().into(), slots: Arc::new(Semaphore::new(CONCURRENT)) }
+        Self { agent: net::http::client(config, None), slots: Arc::new(Semaphore::new(CONCURRENT)) }
     }
 
     pub(super) async fn query(&self, request: &Request) -> Result<Answer, Failure> {

@@ -121,7 +121,7 @@ fn origin(url: &Uri) -> String {
 
 fn get(url: &Uri) -> anyhow::Result<Vec<u8>> {
     let url = url.to_string();
-    let mut request = ureq::Agent::from(net::http::client(&url, None, TIMEOUT).build()).get(&url);
+    let mut request = net::http::client(net::http::config(TIMEOUT), None).get(&url);
     if let Some(credentials) = net::http::basic_credentials(&url) {
         request = request.header("authorization", credentials);
     }
