@@ -154,6 +154,11 @@ fn mail_is_encrypted_retried_and_survives_the_leader() {
 }
 
 fn only_safe_settings_deliver(cluster: &Cluster<'_>, server: &Server, untrusted: &Server) {
+    let oauth = format!(
+        "username = 'tandem'\nhello_name = 'switch.example'\noauth_token_url = 'https://{}:2443/token'\n\
+         oauth_client_id = 'tandem'\noauth_client_secret = 'correct horse'",
+        server.host
+    );
     for (mailer, expected) in [
         (untrusted.mailer(2587, LOGIN), "TLS failed"),
         (server.mailer(2525, LOGIN), "STARTTLS was answered with 454"),
@@ -162,6 +167,9 @@ fn only_safe_settings_deliver(cluster: &Cluster<'_>, server: &Server, untrusted:
         (server.mailer(2526, LOGIN), "Connection refused"),
         (server.mailer(2525, "tls = 'off'"), "Test message"),
         (server.mailer(2465, &format!("tls = 'implicit'\n{LOGIN}")), "Test message"),
+        (server.mailer(2587, &oauth.replace("correct horse", "throttled")), "gave no token: 429"),
+        (server.mailer(2587, &format!("{oauth}\noauth_refresh_token = 'expired'")), "invalid_grant"),
+        (server.mailer(2587, &oauth), "Test message"),
         (server.mailer(2587, LOGIN), "Test message"),
     ] {
         cluster.apply(NODES[0], &mailer);
@@ -169,7 +177,7 @@ fn only_safe_settings_deliver(cluster: &Cluster<'_>, server: &Server, untrusted:
         assert!(output.contains(expected) && (status == Some(0)) == (expected == "Test message"), "{mailer}{output}");
     }
     let secure: Vec<Value> = server.received("Test message").iter().map(|it| it["secure"].clone()).collect();
-    assert_eq!(secure, [false, true, true]);
+    assert_eq!(secure, [false, true, true, true]);
 }
 
 fn invoice_has_arrived_once(lab: &Lab, member: &Member, server: &Server) {

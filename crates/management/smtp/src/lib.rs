@@ -1,21 +1,23 @@
 //! Submits a message to an SMTP server (RFC 6409), with TLS and authentication.
 
-mod session;
+mod oauth;
 
 use mail_builder::MessageBuilder;
 use mail_builder::headers::address::Address;
 use mail_builder::headers::raw::Raw;
 use mail_queue::{Failure, FailureKind};
+use mail_send::smtp::AssertReply;
+use mail_send::smtp::message::Parameters;
+use mail_send::{Credentials, SmtpClient};
 use primitives::clock::Wall;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use schema::{MailTls, Mailer};
-use session::{Session, Stream};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::io::DuplexStream;
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -27,6 +29,13 @@ const MESSAGE_TIMEOUT: Duration = Duration::from_secs(600);
 const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most characters of an error, which is stored with every mail that it delays.
 const MAX_ERROR: usize = 300;
+
+/// A connection with or without TLS.
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
+
+type Session = SmtpClient<Box<dyn Stream>>;
 
 static SIMULATED: OnceLock<fn() -> DuplexStream> = OnceLock::new();
 
@@ -88,7 +97,7 @@ impl Email {
 ///
 /// # Errors
 /// Any failure before the recipient is named concerns the server or its settings, and is
-/// [`FailureKind::Unavailable`]. After that, only a 5xx reply is final.
+/// [`FailureKind::Unavailable`]. After that, only a refusal of the recipient or the content is final.
 pub async fn send(mailer: &Mailer, tls: Arc<ClientConfig>, to: &str, message: &[u8]) -> Result<(), Failure> {
     let failure = |kind, error: &Error| {
         let error = format!("{}: {error}", mailer.server).replace(char::is_control, " ");
@@ -96,11 +105,11 @@ pub async fn send(mailer: &Mailer, tls: Arc<ClientConfig>, to: &str, message: &[
     };
     let opened = timeout(OPEN_TIMEOUT, open(mailer, tls)).await.unwrap_or(Err(Error::Timeout));
     let mut session = opened.map_err(|error| failure(FailureKind::Unavailable, &error))?;
-    let result = timeout(MESSAGE_TIMEOUT, session.deliver(to, message)).await.unwrap_or(Err(Error::Timeout));
+    let result = timeout(MESSAGE_TIMEOUT, deliver(&mut session, to, message)).await.unwrap_or(Err(Error::Timeout));
     // The result is settled, whatever the server does now.
-    let _ = timeout(QUIT_TIMEOUT, session.command("QUIT", "QUIT", 2)).await;
+    let _ = timeout(QUIT_TIMEOUT, session.quit()).await;
     result.map_err(|error| {
-        let is_final = matches!(error, Error::Reply { code: 500.., .. });
+        let is_final = matches!(error, Error::Reply { code, status, .. } if rejects_message(code, status));
         failure(if is_final { FailureKind::Rejected } else { FailureKind::Deferred }, &error)
     })
 }
@@ -113,55 +122,122 @@ enum Error {
     Tls(io::Error),
     #[error("no reply in time; check the mailer's port and `tls`")]
     Timeout,
-    #[error("the server closed the connection")]
-    Closed,
-    #[error("the reply is not SMTP; check the mailer's port")]
+    #[error("the server closed the connection, or its reply is not SMTP; check the mailer's port")]
     NotSmtp,
-    #[error("the server offers neither AUTH PLAIN nor AUTH LOGIN")]
+    #[error("the server offers no suitable AUTH: PLAIN or LOGIN for a password, XOAUTH2 for OAuth")]
     NoMechanism,
+    #[error("`oauth_token_url` gave no token: {0}")]
+    Token(String),
     #[error("{step} was answered with {code} {text}")]
-    Reply { step: &'static str, code: u16, text: String },
+    Reply { step: &'static str, code: u16, status: [u8; 3], text: String },
+    #[error("{0}")]
+    Client(mail_send::Error),
+}
+
+/// Converts the error of one step of the session.
+#[allow(clippy::wildcard_enum_match_arm, reason = "the library describes its other errors itself")]
+fn failed_at(step: &'static str) -> impl Fn(mail_send::Error) -> Error {
+    use mail_send::Error::{AuthenticationFailed, UnexpectedReply, UnparseableReply, UnsupportedAuthMechanism};
+    move |error| match error {
+        UnexpectedReply(reply) | AuthenticationFailed(reply) => {
+            Error::Reply { step, code: reply.code, status: reply.esc, text: reply.message }
+        }
+        UnparseableReply => Error::NotSmtp,
+        UnsupportedAuthMechanism => Error::NoMechanism,
+        other => Error::Client(other),
+    }
+}
+
+/// Whether a reply refuses this recipient or content, by its enhanced status (RFC 3463) if it has one. Relays report
+/// a refused sender or an exhausted quota with 5xx too, at any step.
+const fn rejects_message(code: u16, status: [u8; 3]) -> bool {
+    match status {
+        [0, ..] => matches!(code, 501 | 550..=556),
+        [5, 1, 1..=6 | 10] | [5, 2, 1..=3] | [5, 3, 4] | [5, 6, _] => code >= 500,
+        _ => false,
+    }
+}
+
+async fn deliver(session: &mut Session, to: &str, message: &[u8]) -> Result<(), Error> {
+    session.rcpt_to(to, &Parameters::default()).await.map_err(failed_at("RCPT TO"))?;
+    // The client ends the last line itself.
+    let message = message.strip_suffix(b"\r\n").unwrap_or(message);
+    session.data(message).await.map(drop).map_err(failed_at("the message"))
+}
+
+async fn credentials(mailer: &Mailer) -> Result<Option<Credentials<String>>, Error> {
+    let Some(username) = mailer.username.as_deref().map(str::to_owned) else { return Ok(None) };
+    let Some(url) = &mailer.oauth_token_url else {
+        return Ok(mailer.password.as_deref().map(|password| Credentials::new(username, password.to_owned())));
+    };
+    let token = oauth::access_token(mailer, url).await.map_err(Error::Token)?;
+    Ok(Some(Credentials::new_xoauth2(username, token)))
 }
 
 /// Opens a session that is ready for a recipient.
 async fn open(mailer: &Mailer, tls: Arc<ClientConfig>) -> Result<Session, Error> {
     let (host, port) = mailer.host_and_port();
     let (mut session, local) = connect(host, port).await?;
-    let hello = match local {
-        IpAddr::V4(address) => format!("EHLO [{address}]"),
-        IpAddr::V6(address) => format!("EHLO [IPv6:{address}]"),
+    let hello = match (&mailer.hello_name, local) {
+        (Some(name), _) => name.to_string(),
+        (None, IpAddr::V4(address)) => format!("[{address}]"),
+        (None, IpAddr::V6(address)) => format!("[IPv6:{address}]"),
     };
     if mailer.tls == MailTls::Implicit {
         session = encrypt(session, host, &tls).await?;
     }
-    session.reply("the connection", 2).await?;
+    session.read().await.and_then(AssertReply::assert_positive_completion).map_err(failed_at("the connection"))?;
     if mailer.tls == MailTls::StartTls {
-        session.command("EHLO", &hello, 2).await?;
-        session.command("STARTTLS", "STARTTLS", 2).await?;
+        session.ehlo(&hello).await.map_err(failed_at("EHLO"))?;
+        let reply = session.cmd("STARTTLS\r\n").await;
+        reply.and_then(AssertReply::assert_positive_completion).map_err(failed_at("STARTTLS"))?;
         session = encrypt(session, host, &tls).await?;
     }
-    let extensions = session.command("EHLO", &hello, 2).await?;
-    if let (Some(username), Some(password)) = (&mailer.username, &mailer.password) {
-        session.authenticate(&extensions, username, password).await?;
+    let extensions = session.ehlo(&hello).await.map_err(failed_at("EHLO"))?;
+    if let Some(credentials) = credentials(mailer).await? {
+        session.authenticate(&credentials, &extensions).await.map_err(failed_at("AUTH"))?;
     }
-    session.command("MAIL FROM", &format!("MAIL FROM:<{}>", mailer.from), 2).await?;
+    session.mail_from(&mailer.from, &Parameters::default()).await.map_err(failed_at("MAIL FROM"))?;
     Ok(session)
 }
 
 /// Returns a new session and its local address.
 async fn connect(host: &str, port: u16) -> io::Result<(Session, IpAddr)> {
     if let Some(connect) = SIMULATED.get() {
-        return Ok((Session::new(Box::new(connect())), Ipv4Addr::LOCALHOST.into()));
+        return Ok((session_on(connect()), Ipv4Addr::LOCALHOST.into()));
     }
     let tcp = TcpStream::connect((host, port)).await?;
     tcp.set_nodelay(true)?;
     let local = tcp.local_addr()?.ip();
-    Ok((Session::new(Box::new(tcp)), local))
+    Ok((session_on(tcp), local))
 }
 
 async fn encrypt(session: Session, host: &str, tls: &Arc<ClientConfig>) -> Result<Session, Error> {
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-    let handshake = TlsConnector::from(Arc::clone(tls)).connect(name, session.into_stream());
-    let stream: Box<dyn Stream> = Box::new(handshake.await.map_err(Error::Tls)?);
-    Ok(Session::new(stream))
+    let handshake = TlsConnector::from(Arc::clone(tls)).connect(name, session.stream);
+    Ok(session_on(handshake.await.map_err(Error::Tls)?))
+}
+
+fn session_on(stream: impl Stream + 'static) -> Session {
+    SmtpClient { stream: Box::new(stream), timeout: MESSAGE_TIMEOUT }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_refusals_of_the_recipient_or_content_are_final() {
+        for (reason, code, status, is_final) in [
+            ("unknown user", 550, [5, 1, 1], true),
+            ("unknown user, without a status", 550, [0; 3], true),
+            ("message too large", 552, [5, 3, 4], true),
+            ("greylisted", 451, [4, 7, 1], false),
+            ("login required", 530, [0; 3], false),
+            ("Postfix: sender not owned", 553, [5, 7, 1], false),
+            ("Postfix: sender's domain unknown", 550, [5, 1, 8], false),
+            ("Gmail: daily quota", 550, [5, 4, 5], false),
+            ("Microsoft 365: submission quota", 554, [5, 2, 0], false),
+        ] {
+            assert_eq!(super::rejects_message(code, status), is_final, "{reason}");
+        }
+    }
 }

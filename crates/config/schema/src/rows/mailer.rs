@@ -2,7 +2,7 @@
 
 use super::{Name, words};
 use crate::column::fields::Fields;
-use crate::column::syntax::{FLAG, HOST, NAME, PASSWORD, Syntax, TEXT, keyword};
+use crate::column::syntax::{FLAG, HOST, NAME, PASSWORD, Syntax, TEXT, URL, keyword};
 use crate::column::table::table;
 use crate::column::value::{Read, Value, problem, split_host_port, text};
 use serde::{Deserialize, Serialize};
@@ -41,6 +41,24 @@ table! {
         from_name: Option<Name> = TEXT.optional(),
         /// Whether each invoice and credit note is mailed when it is issued.
         send_invoices: bool = FLAG.or(true),
+        /// The host name in EHLO, instead of the node's IP address.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        hello_name: Option<Name> = HOST.called("host name").optional().since(21),
+        /// The HTTPS token endpoint, to [sign in with OAuth](../billing/mail.md#oauth) instead of a password.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        oauth_token_url: Option<Name> = URL.optional().since(21),
+        /// The ID of the OAuth client.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        oauth_client_id: Option<Name> = TEXT.optional().since(21),
+        /// The secret of the OAuth client.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        oauth_client_secret: Option<Name> = PASSWORD.optional().since(21),
+        /// The scopes to request, separated by spaces.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        oauth_scope: Option<Name> = TEXT.optional().since(21),
+        /// A refresh token of `username`. Without it, the client signs in as itself.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        oauth_refresh_token: Option<Name> = PASSWORD.optional().since(21),
     }
 }
 
@@ -59,12 +77,24 @@ impl Mailer {
 }
 
 fn check(row: &Mailer, fields: &Fields<'_, '_>) {
-    for (given, other) in [("username", "password"), ("password", "username")] {
+    let secret = if fields.has("oauth_token_url") { "oauth_token_url" } else { "password" };
+    for (given, other) in [
+        ("username", secret),
+        (secret, "username"),
+        ("oauth_token_url", "oauth_client_id"),
+        ("oauth_client_id", "oauth_token_url"),
+    ] {
         if fields.has(given) && !fields.has(other) {
             fields.wrong(given, &format!("`{given}` needs a `{other}`"), "write both, or neither");
         }
     }
-    if row.tls == MailTls::Off && row.password.is_some() {
+    if row.oauth_token_url.is_some() && row.password.is_some() {
+        fields.wrong("password", "OAuth uses no password", "remove `password`, or the `oauth_` keys");
+    }
+    if row.oauth_token_url.as_ref().is_some_and(|url| url.starts_with("http:")) {
+        fields.wrong("oauth_token_url", "the client's secret would be sent unencrypted", "use an https:// URL");
+    }
+    if row.tls == MailTls::Off && fields.has(secret) {
         fields.wrong("tls", "the password would be sent unencrypted", "remove `tls`, or the credentials");
     }
 }

@@ -1,0 +1,62 @@
+//! Access tokens for XOAUTH2, by client credentials (RFC 6749 §4.4) or a refresh token (§6).
+
+use schema::Mailer;
+use serde::Deserialize;
+use std::time::Duration;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Providers throttle token requests, so a batch of invoices shares one. A revoked token delays mail this long.
+const MAX_TOKEN_REUSE: Duration = Duration::from_secs(300);
+
+/// A cluster has one mailer.
+static LAST_TOKEN: Mutex<Option<CachedToken>> = Mutex::const_new(None);
+
+struct CachedToken {
+    mailer: Mailer,
+    token: String,
+    until: Instant,
+}
+
+/// RFC 6749 §5.1 and §5.2.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct TokenResponse {
+    access_token: Option<String>,
+    expires_in: Option<u64>,
+    error: String,
+    error_description: String,
+}
+
+/// A valid token from the endpoint `url`. An error has the provider's reason, and no secret.
+pub(crate) async fn access_token(mailer: &Mailer, url: &str) -> Result<String, String> {
+    let mut last = LAST_TOKEN.lock().await;
+    if let Some(cached) = last.as_ref().filter(|cached| cached.mailer == *mailer && Instant::now() < cached.until) {
+        return Ok(cached.token.clone());
+    }
+    let (settings, url) = (mailer.clone(), url.to_owned());
+    let (token, lifetime) = supervise::blocking(move || request_token(&settings, &url)).await?;
+    let until = Instant::now() + MAX_TOKEN_REUSE.min(lifetime / 2);
+    *last = Some(CachedToken { mailer: mailer.clone(), token: token.clone(), until });
+    Ok(token)
+}
+
+fn request_token(mailer: &Mailer, url: &str) -> Result<(String, Duration), String> {
+    let grant = if mailer.oauth_refresh_token.is_some() { "refresh_token" } else { "client_credentials" };
+    let form = [
+        ("grant_type", Some(grant)),
+        ("client_id", mailer.oauth_client_id.as_deref()),
+        ("client_secret", mailer.oauth_client_secret.as_deref()),
+        ("scope", mailer.oauth_scope.as_deref()),
+        ("refresh_token", mailer.oauth_refresh_token.as_deref()),
+    ];
+    let form = form.into_iter().filter_map(|(name, value)| Some((name, value?)));
+    let client = net::http::client(net::http::config(REQUEST_TIMEOUT), None);
+    let mut response = client.post(url).send_form(form).map_err(|error| error.to_string())?;
+    let body: TokenResponse = response.body_mut().read_json().unwrap_or_default();
+    match body.access_token {
+        Some(token) => Ok((token, body.expires_in.map_or(MAX_TOKEN_REUSE, Duration::from_secs))),
+        None => Err(format!("{} {} {}", response.status(), body.error, body.error_description)),
+    }
+}
