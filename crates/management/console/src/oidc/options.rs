@@ -124,6 +124,14 @@ impl OidcOptions {
             return Err(format!("the claim `{}` is not a valid login name", self.name_claim));
         }
         let held = claim(claims, &self.role_claim);
+        // A distributed claim (OIDC Core §5.6.2) leaves the role unknown, which must not delete the login.
+        if held.is_null() && claims["_claim_names"].get(&self.role_claim).is_some() {
+            return Err(format!(
+                "the identity provider has sent only a reference to `{}`, as Entra ID does above 200 groups; assign \
+                 application roles, and set `role_claim` to `roles`",
+                self.role_claim
+            ));
+        }
         let granting = |role: Role| self.roles.get(role.as_str()).into_iter().flatten();
         let role = ROLES.into_iter().find(|role| granting(*role).any(|value| contains(held, value)));
         Ok(Identity { subject: format!("{} {}", self.issuer, text("sub")?), name, role })

@@ -78,6 +78,7 @@ fn highest_granted_role_applies() {
     assert_eq!(role("https://a.example/r", json!({ "https://a.example/r": "staff" })), Ok(Some(Role::Viewer)));
     assert_eq!(role("email", json!({ "email_verified": true })), Ok(Some(Role::Admin)));
     assert_eq!(role("email", json!({})), Err(()));
+    assert_eq!(role("groups", json!({ "_claim_names": { "groups": "src1" } })), Err(()));
     assert_eq!(role("groups", json!({ "groups": "boss", "email_verified": false })), Err(()));
 }
 
