@@ -93,6 +93,7 @@ pub fn isup(data: &[u8]) -> bool {
     );
     let redirections = [isup::Redirection { number: "+442071230002".into(), cause: 486, is_private: true, counter: 1 }];
     let parties = isup::Parties {
+        is_data_call: false,
         called: "+442071230000",
         calling: "+442071230001",
         presented: "+448001234567",

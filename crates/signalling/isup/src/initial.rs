@@ -9,6 +9,10 @@ const CONNECTION: u8 = 0x10;
 const FORWARD: u8 = 0x48;
 /// Transmission medium requirement: 3.1 kHz audio, which also admits fax.
 const AUDIO: u8 = 3;
+/// Transmission medium requirement: 64 kbit/s unrestricted.
+const MEDIUM_UNRESTRICTED: u8 = 2;
+/// Bearer capability: unrestricted digital information, in circuit mode at 64 kbit/s (Q.931 §4.5.5).
+const BEARER_UNRESTRICTED: [u8; 2] = [0x88, 0x90];
 
 const NO_INTERNAL_ROUTING: u8 = 0x80;
 const NETWORK_PROVIDED: u8 = 0x03;
@@ -46,6 +50,8 @@ pub struct Parties<'a> {
     pub category: &'a str,
     /// The parties that forwarded the call, oldest first.
     pub redirections: &'a [Redirection],
+    /// The offer prefers CLEARMODE (RFC 4040).
+    pub is_data_call: bool,
 }
 
 /// A party that forwarded a call.
@@ -73,7 +79,13 @@ pub fn initial_address(passed: Option<Message>, parties: &Parties<'_>) -> Option
         _ => 0x0a,
     };
     let passed = passed.filter(|passed| passed.kind() == Kind::Iam);
-    let mut iam = passed.unwrap_or_else(|| Message::new(Kind::Iam, &[CONNECTION, FORWARD, 0, category, AUDIO]));
+    let mut iam = passed.unwrap_or_else(|| {
+        // Echo control would corrupt data.
+        let (connection, medium) = if parties.is_data_call { (0, MEDIUM_UNRESTRICTED) } else { (CONNECTION, AUDIO) };
+        let mut iam = Message::new(Kind::Iam, &[connection, FORWARD, 0, category, medium]);
+        iam.set(code::USER_SERVICE_INFORMATION, parties.is_data_call.then(|| BEARER_UNRESTRICTED.to_vec()));
+        iam
+    });
     // The called party number of a ported call may be its routing number (Q.769.1).
     let is_called = |value: &[u8]| number::agrees(value, parties.called, parties.country);
     if !is_called(&iam.variable) && !iam.get(code::CALLED_DIRECTORY).is_some_and(is_called) {

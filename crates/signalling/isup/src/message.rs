@@ -6,6 +6,7 @@ pub(crate) mod code {
     pub(crate) const CALLING: u8 = 0x0a;
     pub(crate) const REDIRECTING: u8 = 0x0b;
     pub(crate) const BACKWARD_INDICATORS: u8 = 0x11;
+    pub(crate) const USER_SERVICE_INFORMATION: u8 = 0x1d;
     pub(crate) const REDIRECTION_INFORMATION: u8 = 0x13;
     pub(crate) const CONNECTED: u8 = 0x21;
     pub(crate) const ORIGINAL_CALLED: u8 = 0x28;

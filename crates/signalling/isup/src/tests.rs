@@ -113,3 +113,9 @@ fn other_variants_are_not_decoded() {
     assert_eq!(Body::of(&message).decode(), Some(Err(Error::Unsupported)));
     assert_eq!(&Body::of(&message).finish(&[]), message.bytes());
 }
+
+#[test]
+fn data_call_has_an_unrestricted_bearer_without_echo_control() {
+    let iam = initial_address(None, &Parties { called: "112", is_data_call: true, ..Parties::default() });
+    assert_eq!(iam, Some(decoded("01 00 4800 0a 02 02 06 04 8290 1102 1d 02 8890 0a 02 000b 00")));
+}

@@ -198,6 +198,8 @@ fn initial_address(
     };
     let redirections: Vec<_> = sip::history::diversions(invite).into_iter().map(redirection).collect();
     let category = CallerDetails::of(invite).category;
+    let offer = invite.sdp().and_then(|sdp| sip::sdp::Session::from_bytes(sdp).ok());
+    let codec = offer.as_ref().and_then(|offer| offer.live_audio()?.1.payloads().next());
     let parties = Parties {
         country: notation.country.map(Country::code),
         called: &called,
@@ -206,6 +208,7 @@ fn initial_address(
         is_withheld: caller.identity.privacy || (!calling.is_empty() && (caller.hidden || wants_privacy(invite))),
         category: Params::new(&category).get("cpc").unwrap_or(""),
         redirections: &redirections,
+        is_data_call: codec.is_some_and(|codec| codec.name.eq_ignore_ascii_case("CLEARMODE")),
     };
     // The Request-URI may have no number, such as a service URN or the result of a rule.
     let routed = attempt.plan.called.split(';').next().unwrap_or("");
