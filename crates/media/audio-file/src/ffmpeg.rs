@@ -17,15 +17,19 @@ const LIMITED: &str = "ulimit -c 0; ulimit -d 524288; ulimit -f 32768; ulimit -t
 const NOT_FOUND: i32 = 127;
 
 /// None of these formats opens other files or URLs, as a playlist would. Cover pictures are not decoded.
-const INPUT: &str = "-nostdin -v warning -xerror -threads 1 -filter_threads 1 -err_detect crccheck+explode \
+const INPUT: &str = "-nostdin -v warning -threads 1 -filter_threads 1 \
     -protocol_whitelist file -format_whitelist mp3,mov,aac,ogg,flac,wav \
     -codec_whitelist mp3,mp3float,aac,alac,vorbis,opus,flac,adpcm_ima_wav,adpcm_ms,gsm_ms -i /dev/stdin";
+/// The checks for formats in which every packet is audio.
+pub(crate) const STOP_AT_ERROR: &str = "-xerror -err_detect crccheck+explode";
+/// The checks for MP3, whose decoder takes tags, padding and the seams of joined files for bad frames.
+pub(crate) const SKIP_BAD_FRAMES: &str = "-max_error_rate 0.1";
 /// What `ffmpeg` only warns of: an MP3 file that is shorter than its header says, and a corrupt Ogg page.
 const DAMAGE: [&str; 2] = ["filesize and duration do not match", "CRC mismatch"];
 
 /// Decodes at most `seconds` of the first audio stream to mono samples from -1 to 1 at [`RATE`].
-pub(crate) fn decode(file: &[u8], seconds: u64) -> Result<Vec<f32>, Error> {
-    let Output { status, stdout, stderr } = run(file, seconds).map_err(|error| Error::Start(error.kind()))?;
+pub(crate) fn decode(file: &[u8], seconds: u64, checks: &str) -> Result<Vec<f32>, Error> {
+    let Output { status, stdout, stderr } = run(file, seconds, checks).map_err(|error| Error::Start(error.kind()))?;
     let messages = String::from_utf8_lossy(&stderr);
     let sample = |bytes: &[u8; 2]| f32::from(i16::from_le_bytes(*bytes)) / 32_768.0;
     match status.code() {
@@ -37,7 +41,7 @@ pub(crate) fn decode(file: &[u8], seconds: u64) -> Result<Vec<f32>, Error> {
     }
 }
 
-fn run(file: &[u8], seconds: u64) -> io::Result<Output> {
+fn run(file: &[u8], seconds: u64, checks: &str) -> io::Result<Output> {
     let in_memory = || memfd_create("audio", MemfdFlags::CLOEXEC).map(File::from);
     // A pipe would not do, because most M4A files have their index at the end.
     let (mut input, mut messages) = (in_memory()?, in_memory()?);
@@ -45,7 +49,7 @@ fn run(file: &[u8], seconds: u64) -> io::Result<Output> {
     // The limit is on the size, because the timestamps that `-t` compares come from the file.
     let conversion = format!("-map 0:a:0 -ac 1 -ar {RATE} -fs {} -f s16le -", seconds * 2 * u64::from(RATE));
     let mut command = Command::new("/bin/sh");
-    command.args(["-c", LIMITED, "sh"]).args(INPUT.split(' ')).args(conversion.split(' '));
+    command.args(["-c", LIMITED, "sh"]).args(checks.split(' ')).args(INPUT.split(' ')).args(conversion.split(' '));
     // The environment may hold secrets.
     command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
     let mut output = command.stdin(input).stderr(messages.try_clone()?).output()?;

@@ -3,6 +3,7 @@
 //! The format is recognised by the content. All formats but WAV need the system's `ffmpeg`.
 
 mod ffmpeg;
+mod mp3;
 
 pub use ffmpeg::has_ffmpeg;
 use prompts::{MAX_DURATION, Sound};
@@ -58,13 +59,17 @@ pub fn decode(file: &[u8]) -> Result<Sound, Error> {
 }
 
 fn decode_compressed(file: &[u8]) -> Result<Sound, Error> {
-    let samples = ffmpeg::decode(file, MAX_DURATION.as_secs() + 1)?;
+    let mp3_millis = mp3::min_millis(file);
+    let checks = if mp3_millis.is_some() { ffmpeg::SKIP_BAD_FRAMES } else { ffmpeg::STOP_AT_ERROR };
+    let samples = ffmpeg::decode(file, MAX_DURATION.as_secs() + 1, checks)?;
     let millis = samples.len() as u64 * 1000 / u64::from(ffmpeg::RATE);
     if u128::from(millis) > MAX_DURATION.as_millis() {
         return Err(Error::TooLong);
     }
     // `ffmpeg` does not report that these formats end early.
-    if after_ogg_pages(file).is_none() || flac_millis(file).is_some_and(|declared| declared > millis + 10) {
+    if after_ogg_pages(file).is_none()
+        || flac_millis(file).or(mp3_millis).is_some_and(|declared| declared > millis + 10)
+    {
         return Err(Error::Damaged);
     }
     Ok(Sound::from_samples(samples, ffmpeg::RATE)?)
@@ -133,10 +138,21 @@ mod tests {
     }
 
     #[test]
+    fn mp3_is_judged_by_its_decoded_length() {
+        let tone = TONES[0].1;
+        let millis = |parts: &[&[u8]]| decode(&parts.concat()).map(|sound| sound.duration().as_millis());
+        for (suffix, least) in [(tone, 1000), (b"LYRICSBEGININD0000210000021LYRICS200", 490), (&[0; 700], 490)] {
+            assert_eq!(millis(&[tone, suffix]).is_ok_and(|millis| millis >= least), has_ffmpeg());
+        }
+        let half = tone.len() / 2;
+        assert!(millis(&[&tone[..half], &vec![0; half]]).is_err(), "an unfinished download");
+    }
+
+    #[test]
     fn a_playlist_does_not_read_other_files() {
         let other = concat!(env!("CARGO_MANIFEST_DIR"), "/samples/tone.mp3");
         let playlist = format!("#EXTM3U\n#EXT-X-TARGETDURATION:1\n#EXTINF:1,\n{other}\n#EXT-X-ENDLIST\n");
         assert_eq!(decode(playlist.as_bytes()), Err(Error::Format));
-        assert!(ffmpeg::decode(playlist.as_bytes(), 1).is_err());
+        assert!(ffmpeg::decode(playlist.as_bytes(), 1, ffmpeg::STOP_AT_ERROR).is_err());
     }
 }
