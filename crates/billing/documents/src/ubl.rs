@@ -11,6 +11,8 @@ use rust_decimal::Decimal;
 use vat::{Category, OUTSIDE_SCOPE, Vat, country, vat_id};
 
 const NAMESPACE: &str = "urn:oasis:names:specification:ubl:schema:xsd";
+/// The business process (BT-23) that Peppol and XRechnung expect.
+const BILLING_PROCESS: &str = "urn:fdc:peppol.eu:2017:poacc:billing:01:1.0";
 
 pub(crate) fn render(invoice: &Invoice) -> Result<String, Error> {
     let ubl = Ubl::new(invoice)?;
@@ -134,6 +136,7 @@ impl<'i> Ubl<'i> {
             |number: &String| group("BillingReference", [group("InvoiceDocumentReference", [field("ID", number)])]);
         [
             field("CustomizationID", "urn:cen.eu:en16931:2017"),
+            optional("ProfileID", invoice.customer.endpoint.as_ref().and(Some(BILLING_PROCESS))),
             field("ID", &invoice.number),
             field("IssueDate", &invoice.date),
             optional("DueDate", invoice.due.as_ref().filter(|_| !invoice.is_credit_note())),
@@ -170,7 +173,12 @@ impl<'i> Ubl<'i> {
         };
         let entity = [field("RegistrationName", &party.name), optional("CompanyID", party.registration.as_ref())];
         let identification = group("PartyIdentification", [optional("ID", identifier)]);
-        group("Party", [identification, group("PostalAddress", address), tax, group("PartyLegalEntity", entity)])
+        let (scheme, id) = party.endpoint.as_ref().and_then(|endpoint| endpoint.split_once(':')).unwrap_or_default();
+        let endpoint = field_with("EndpointID", &[("schemeID", scheme)], id);
+        group(
+            "Party",
+            [endpoint, identification, group("PostalAddress", address), tax, group("PartyLegalEntity", entity)],
+        )
     }
 
     fn payment(&self) -> String {

@@ -205,6 +205,9 @@ pub struct InvoiceParty {
     /// The bank's code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bic: Option<String>,
+    /// The electronic address, as `SCHEME:ID`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub endpoint: Option<String>,
 }
 
 /// One line of an invoice or credit note.
@@ -288,6 +291,7 @@ impl From<&Invoicing> for InvoiceParty {
             postcode: row.postcode.as_deref().map(str::to_owned),
             city: row.city.as_deref().map(str::to_owned),
             registration: row.registration.as_deref().map(str::to_owned),
+            endpoint: row.endpoint.as_deref().map(str::to_owned),
             reference: row.reference.as_deref().map(str::to_owned),
             iban: row.iban.as_deref().map(str::to_owned),
             bic: row.bic.as_deref().map(str::to_owned),

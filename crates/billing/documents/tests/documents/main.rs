@@ -169,3 +169,11 @@ fn postings_of_every_document_balance() {
         ["receivable,,,11.90,EUR,,,", "revenue,calls,10.00,,EUR,VAT,standard,19", "tax,,1.90,,EUR,VAT,standard,19"]
     );
 }
+
+#[test]
+fn xml_has_endpoints_and_a_profile_only_if_they_were_issued() {
+    let (with, without) = (text(Format::Xml, &samples::with_endpoints()), text(Format::Xml, &samples::domestic()));
+    for field in ["schemeID=\"9930\">DE123456789<", "schemeID=\"EM\">billing@example.com<", "<cbc:ProfileID>"] {
+        assert!(with.contains(field) && !without.contains(field), "{field}");
+    }
+}

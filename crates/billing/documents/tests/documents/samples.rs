@@ -11,6 +11,7 @@ pub(crate) fn all() -> Vec<(&'static str, Invoice)> {
     "credit_note".clone_into(&mut refund.kind);
     let mut all = vec![
         ("domestic", domestic()),
+        ("endpoints", with_endpoints()),
         ("national-tax-number", national),
         ("reverse", reverse_charge()),
         ("exempt", untaxed("exempt", "Article 151")),
@@ -159,5 +160,12 @@ pub(crate) fn markup() -> Invoice {
     let (mut invoice, text) = (domestic(), "<b>A & B</b> ]]> \"(\\\" #123#\u{1}\r\n".to_owned());
     (invoice.customer.name, invoice.lines[0].description, invoice.seller.note) =
         (text.clone(), text.clone(), Some(text));
+    invoice
+}
+
+pub(crate) fn with_endpoints() -> Invoice {
+    let mut invoice = domestic();
+    invoice.seller.endpoint = Some("EM:billing@example.com".to_owned());
+    invoice.customer.endpoint = Some("9930:DE123456789".to_owned());
     invoice
 }

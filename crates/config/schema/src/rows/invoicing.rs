@@ -86,7 +86,29 @@ table! {
         /// [reserved for tax](../billing/taxes.md#prepaid-accounts).
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         may_spend_tax: bool = FLAG.or(false).since(16),
+        /// The [electronic address](../billing/invoice-formats.md#en-16931-xml), such as `9930:DE123456789`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        endpoint: Option<Name> = Syntax::text("SCHEME:ID", endpoint).optional().since(21),
     }
+}
+
+/// An electronic address, after its code of the EAS list (EN 16931 BT-34 and BT-49).
+fn endpoint(value: &Value<'_>) -> Read<Name> {
+    let text = text(value)?;
+    let is_valid = match text.split_once(':') {
+        Some(("EM", address)) => super::mailer::is_mail_address(address),
+        Some((scheme, id)) => {
+            scheme.len() == 4
+                && scheme.bytes().all(|byte| byte.is_ascii_digit())
+                && (1..=130).contains(&id.trim().len())
+        }
+        None => false,
+    };
+    if is_valid {
+        return Ok(text.into());
+    }
+    let hint = "write a Peppol ID such as \"9930:DE123456789\", or \"EM:\" and a mail address";
+    problem(value, format!("{text:?} is not an electronic address"), hint)
 }
 
 /// An IBAN without spaces, verified by its check digits (ISO 13616).

@@ -461,5 +461,6 @@ fn invoicing() -> schema::Invoicing {
         close_day: Some(2),
         require_details: true,
         may_spend_tax: true,
+        endpoint: None,
     }
 }
