@@ -1,5 +1,7 @@
 //! Reads from an X.509 certificate what its validation needs (RFC 5280, RFC 8226).
 
+use crate::name_constraints::{NameConstraints, canonical_attributes};
+use crate::policies::Policies;
 use crate::signature::{PublicKey, Signed};
 use primitives::clock::Wall;
 use ring::digest::{Context, SHA256};
@@ -8,9 +10,7 @@ use rustls_pki_types::pem::PemObject;
 use std::sync::Arc;
 use x509_parser::asn1_rs::{Any, Class, FromDer as _, Oid, Tag, oid};
 use x509_parser::parse_x509_certificate;
-use x509_parser::prelude::{
-    ASN1Time, AttributeTypeAndValue, GeneralName, KeyUsage, ParsedExtension, X509Certificate, X509Extension, X509Name,
-};
+use x509_parser::prelude::{ASN1Time, KeyUsage, ParsedExtension, X509Certificate, X509Extension, X509Name};
 
 /// The extension that says which calls a certificate may sign (RFC 8226 §9).
 const TN_AUTH_LIST: Oid<'static> = oid!(1.3.6.1.5.5.7.1.26);
@@ -43,16 +43,14 @@ pub(crate) struct Certificate {
     pub(crate) usage: KeyUsage,
     /// The service provider codes of its TNAuthList in DER; `None` without that extension.
     pub(crate) provider_codes: Option<Vec<Vec<u8>>>,
+    pub(crate) names: NameConstraints,
+    pub(crate) policies: Policies,
     pub(crate) has_unsupported_extension: bool,
 }
 
 impl Name {
     pub(crate) fn new(name: &X509Name<'_>) -> Self {
-        let canonical = |attribute: &AttributeTypeAndValue<'_>| {
-            let value = String::from_utf8_lossy(attribute.as_slice()).to_lowercase();
-            format!("{}={}\n", attribute.attr_type(), value.split_whitespace().collect::<Vec<_>>().join(" "))
-        };
-        let mut attributes: Vec<String> = name.iter_attributes().map(canonical).collect();
+        let mut attributes = canonical_attributes(name);
         attributes.sort();
         let mut hash = Context::new(&SHA256);
         attributes.iter().for_each(|attribute| hash.update(attribute.as_bytes()));
@@ -90,6 +88,8 @@ impl Certificate {
             path_length: constraints.and_then(|constraints| constraints.path_len_constraint),
             usage: parsed.key_usage().ok()?.map_or(KeyUsage { flags: u16::MAX }, |extension| *extension.value),
             provider_codes: provider_codes(&parsed),
+            names: NameConstraints::of(&parsed)?,
+            policies: Policies::of(&parsed),
             has_unsupported_extension: !parsed.extensions().iter().all(is_supported),
         })
     }
@@ -122,12 +122,6 @@ pub(crate) fn wall(time: ASN1Time) -> Wall {
 
 /// Whether validation honours an extension, or may ignore it (RFC 5280 §4.2).
 fn is_supported(extension: &X509Extension<'_>) -> bool {
-    if let ParsedExtension::NameConstraints(constraints) = extension.parsed_extension() {
-        // Other forms constrain host names and addresses, which a verifier does not use.
-        let mut subtrees = constraints.permitted_subtrees.iter().chain(&constraints.excluded_subtrees).flatten();
-        return !subtrees.any(|subtree| matches!(subtree.base, GeneralName::DirectoryName(_)));
-    }
-    // Any policy is acceptable (RFC 5280 §6.1.1), because the list of CAs already says which ones follow the right one.
     !extension.critical
         || extension.oid == TN_AUTH_LIST
         || matches!(
@@ -139,6 +133,8 @@ fn is_supported(extension: &X509Extension<'_>) -> bool {
                 | ParsedExtension::CRLDistributionPoints(_)
                 | ParsedExtension::CertificatePolicies(_)
                 | ParsedExtension::PolicyMappings(_)
+                | ParsedExtension::PolicyConstraints(_)
+                | ParsedExtension::NameConstraints(_)
                 | ParsedExtension::InhibitAnyPolicy(_)
         )
 }

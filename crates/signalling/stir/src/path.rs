@@ -13,6 +13,7 @@ const MAX_ISSUERS: u32 = 32;
 
 pub(crate) const EXPIRED: Failure = Failure::Untrusted("signer's certificate has expired");
 pub(crate) const INVALID: Failure = Failure::Untrusted("signer's certificate is invalid");
+const OUTSIDE_CONSTRAINTS: Failure = Failure::Untrusted("signer's certificate violates a constraint");
 const UNKNOWN_CA: Failure = Failure::Untrusted("signer's certificate is from an unknown CA");
 
 /// A certificate, followed by its issuers up to a trusted one.
@@ -43,17 +44,22 @@ impl Search<'_> {
     ) -> Result<Path, Failure> {
         let is_anchor = certificate.is_among(self.anchors);
         self.check(certificate)?;
-        if let [_, cas @ ..] = below {
+        if let [leaf, cas @ ..] = below {
             // A certificate with which a CA changes its key does not count, and an old root has no basic constraints.
-            let depth = cas.iter().filter(|ca| ca.subject != ca.id.issuer).count();
+            let cas = cas.iter().filter(|ca| ca.subject != ca.id.issuer);
+            let depth = cas.clone().count();
             let may_issue = certificate.is_ca.unwrap_or(is_anchor) && certificate.usage.key_cert_sign();
             if !may_issue || certificate.path_length.is_some_and(|most| depth > most as usize) {
                 return Err(INVALID);
             }
+            if !cas.chain([leaf]).all(|subject| certificate.names.allow(&subject.names)) {
+                return Err(OUTSIDE_CONSTRAINTS);
+            }
         }
         let path: Path = below.iter().chain([certificate]).cloned().collect();
         if is_anchor {
-            return Ok(path);
+            let policies: Vec<_> = path.iter().rev().map(|certificate| &certificate.policies).collect();
+            return if crate::policies::are_satisfied(&policies) { Ok(path) } else { Err(OUTSIDE_CONSTRAINTS) };
         }
         let mut failure = UNKNOWN_CA;
         let known = self.anchors.iter().chain(self.intermediates);

@@ -92,7 +92,8 @@ fn constraints_apply_to_the_whole_path() {
     assert_eq!([only(CA, critical(19, &sequence(&[]))), only(CA, policies())], ["is invalid"; 2], "not a CA");
     assert_eq!([with(CA, usage(SIGNS_CERTIFICATES)), with(CA, usage(SIGNS_CRLS))], ["", "is invalid"]);
     assert_eq!(with(CA, permits(der(0x82, &[b"example"]))), "");
-    assert_eq!(with(CA, permits(der(0xa4, &[&name("other")]))), "has an unsupported extension");
+    assert_eq!(with(CA, permits(der(0xa4, &[&name("other")]))), "violates a constraint");
+    assert_eq!(with(CA, permits(der(0xa4, &[&name(subjects()[SIGNER].name)]))), "");
     assert_eq!(with(SIGNER, length(0)), "is invalid", "a CA does not sign calls");
     assert_eq!(with(SIGNER, usage(SIGNS_CRLS)), "has no key for ES256 signatures");
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).unwrap();
@@ -129,4 +130,39 @@ fn no_change_of_a_certificates_contents_passes() {
         changed[at] ^= 0x81;
         assert!(!fault(&roots, changed).is_empty() && !fault(&roots, &own[..at]).is_empty(), "{at}");
     }
+}
+
+/// The fault of a path whose CA and signer have these further extensions.
+fn fault_with(of_ca: &[Vec<u8>], of_signer: &[Vec<u8>]) -> String {
+    let [root, mut ca, mut signer] = subjects();
+    ca.extensions.extend_from_slice(of_ca);
+    signer.extensions.extend_from_slice(of_signer);
+    fault(&root.self_signed(), ca.issue(&signer) + &root.issue(&ca))
+}
+
+#[test]
+fn excluded_subtrees_apply_to_each_form_of_name() {
+    let cases: [(u8, [&[u8]; 3]); 4] = [
+        (0x81, [b"example.com", b"a@example.com", b"a@b.example.com"]),
+        (0x82, [b"example.com", b"a.Example.com", b"anexample.com"]),
+        (0x86, [b".example.com", b"https://a.example.com:8/x", b"https://example.com/"]),
+        (0x87, [&[10, 0, 0, 0, 255, 0, 0, 0], &[10, 1, 2, 3], &[11, 1, 2, 3]]),
+    ];
+    for (form, [base, inside, outside]) in cases {
+        let excludes = [critical(30, &sequence(&[&der(0xa1, &[&sequence(&[&der(form, &[base])])])]))];
+        let named = |name: &[u8]| fault_with(&excludes, &[critical(17, &sequence(&[&der(form, &[name])]))]);
+        assert_eq!([inside, outside].map(named), ["violates a constraint", ""], "{form:x}");
+    }
+}
+
+#[test]
+fn required_policy_must_be_common_to_the_path() {
+    let oid = |last: u8| vec![6, 2, 42, last];
+    let asserts = |last| critical(32, &sequence(&[&sequence(&[&oid(last)])]));
+    let requires = [asserts(1), critical(36, &sequence(&[&[0x80, 1, 0]]))];
+    let maps = [&requires[..], &[critical(33, &sequence(&[&sequence(&[&oid(1), &oid(2)])]))]].concat();
+    assert_eq!([1, 2].map(|last| fault_with(&requires, &[asserts(last)])), ["", "violates a constraint"]);
+    assert_eq!([1, 2].map(|last| fault_with(&maps, &[asserts(last)])), ["violates a constraint", ""]);
+    assert_eq!(fault_with(&requires, &[]), "violates a constraint");
+    assert_eq!(fault_with(&[asserts(1)], &[asserts(2)]), "");
 }
