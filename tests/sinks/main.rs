@@ -4,6 +4,7 @@ mod carrier;
 mod conformance;
 mod delivery;
 mod figures;
+mod kafka_quota;
 mod outage;
 // Only a debug build can inject panics.
 #[cfg(debug_assertions)]

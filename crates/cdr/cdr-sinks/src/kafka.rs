@@ -1,25 +1,26 @@
 //! The Kafka sink: one JSON message per CDR, keyed by its `id`. Delivery is at least once, because the client has no
 //! idempotent producer.
 
+mod broker;
+
 use crate::batch::{Destination, unavailable, write_json};
 use crate::runtime::Runtime;
 use crate::tls::Tls;
 use crate::url;
+use broker::Broker;
 use cdr::{Cdr, Error};
-use rskafka::BackoffConfig;
-use rskafka::chrono::DateTime;
-use rskafka::client::error::{Error as ClientError, ProtocolError};
-use rskafka::client::partition::{Compression, PartitionClient, UnknownTopicHandling};
-use rskafka::client::{ClientBuilder, Credentials, SaslConfig};
-use rskafka::record::Record;
-use std::collections::BTreeMap;
+use rskafka::client::{Credentials, SaslConfig};
+use rskafka::protocol::record::Record;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::{Instant, sleep_until, timeout};
+use tokio_rustls::TlsConnector;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// How long the client retries by itself before it reports the cause.
-const RETRIES: Duration = Duration::from_secs(2);
+/// The time for one of the URL's brokers, before the next is tried.
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Messages per request. At about 2 KB each, they stay below the brokers' default limit of 1 MB.
 const MESSAGES: usize = 400;
 const MESSAGE_BYTES: usize = 2_048;
@@ -32,7 +33,14 @@ pub(crate) struct Kafka {
     topic: String,
     tls: Option<Tls>,
     sasl: Option<SaslConfig>,
-    connection: Option<(Vec<PartitionClient>, Runtime)>,
+    connection: Option<(Leaders, Runtime)>,
+}
+
+/// The brokers that lead the topic's partitions.
+struct Leaders {
+    /// The address of each partition's leader.
+    addresses: Vec<String>,
+    by_address: BTreeMap<String, Broker>,
 }
 
 impl Kafka {
@@ -59,26 +67,25 @@ impl Kafka {
     }
 
     /// Connects to the leader of each partition.
-    async fn connect(&self) -> Result<Vec<PartitionClient>, Error> {
-        let backoff = BackoffConfig { deadline: Some(RETRIES), ..BackoffConfig::default() };
-        let mut builder = ClientBuilder::new(self.brokers.clone()).client_id("tandem").backoff_config(backoff);
-        if let Some(tls) = &self.tls {
-            builder = builder.tls_config(Arc::new(tls.load().map_err(unavailable)?));
+    async fn connect(&self) -> Result<Leaders, Error> {
+        let tls = self.tls.as_ref().map(Tls::load).transpose().map_err(unavailable)?;
+        let tls = tls.map(|config| TlsConnector::from(Arc::new(config)));
+        let mut addresses = Err(unavailable(FORM));
+        for address in &self.brokers {
+            let query =
+                async { Broker::connect(address, tls.as_ref(), self.sasl.as_ref()).await?.leaders(&self.topic).await };
+            addresses = timeout(BOOTSTRAP_TIMEOUT, query)
+                .await
+                .unwrap_or_else(|_| Err(unavailable(format_args!("{address} does not respond"))));
+            if addresses.is_ok() {
+                break;
+            }
         }
-        if let Some(sasl) = &self.sasl {
-            builder = builder.sasl_config(sasl.clone());
+        let (addresses, mut by_address) = (addresses?, BTreeMap::new());
+        for address in addresses.iter().collect::<BTreeSet<_>>() {
+            by_address.insert(address.clone(), Broker::connect(address, tls.as_ref(), self.sasl.as_ref()).await?);
         }
-        let client = builder.build().await.map_err(unavailable)?;
-        let topics = client.list_topics().await.map_err(unavailable)?;
-        let topic = topics.into_iter().find(|topic| topic.name == self.topic && !topic.partitions.is_empty());
-        let topic =
-            topic.ok_or_else(|| unavailable(format_args!("the topic {} does not exist; create it", self.topic)))?;
-        let mut partitions = Vec::new();
-        for partition in topic.partitions {
-            let connected = client.partition_client(&self.topic, partition, UnknownTopicHandling::Error).await;
-            partitions.push(connected.map_err(unavailable)?);
-        }
-        Ok(partitions)
+        Ok(Leaders { addresses, by_address })
     }
 }
 
@@ -96,16 +103,24 @@ fn sasl(login: &str, mechanism: Option<String>, has_tls: bool) -> Result<SaslCon
 
 impl Destination for Kafka {
     fn write(&mut self, rows: &[Cdr]) -> Result<(), Error> {
-        let (partitions, runtime) = match self.connection.take() {
+        let (mut leaders, runtime) = match self.connection.take() {
             Some(connection) => connection,
             None => {
                 let runtime = Runtime::new()?;
-                (runtime.run(TIMEOUT, self.connect())?, runtime)
+                (runtime.run(TIMEOUT + BOOTSTRAP_TIMEOUT * self.brokers.len() as u32, self.connect())?, runtime)
             }
         };
-        let result = runtime.run(TIMEOUT, produce(&partitions, rows));
+        let result = rows.chunks(MESSAGES).try_for_each(|rows| {
+            // Waiting for a quota is no failure, which would repeat the rows that were stored.
+            let pauses = leaders
+                .by_address
+                .values()
+                .map(|broker| broker.throttled_until.saturating_duration_since(Instant::now()));
+            let pause = pauses.max().unwrap_or_default();
+            runtime.run(pause + TIMEOUT, produce(&mut leaders, &self.topic, rows))
+        });
         if !matches!(result, Err(Error::Unavailable(_))) {
-            self.connection = Some((partitions, runtime));
+            self.connection = Some((leaders, runtime));
         }
         result
     }
@@ -113,33 +128,27 @@ impl Destination for Kafka {
 
 /// Sends rows and waits until all in-sync replicas have them. All copies of a row go to the same partition, so that log
 /// compaction keeps one.
-async fn produce(partitions: &[PartitionClient], rows: &[Cdr]) -> Result<(), Error> {
-    let mut messages = vec![Vec::new(); partitions.len()];
-    // Not the call's time: the broker expires messages by it, and a backlog can be old.
-    let timestamp = DateTime::from_timestamp_millis(supervise::now().wall.0.cast_signed()).unwrap_or_default();
+async fn produce(leaders: &mut Leaders, topic: &str, rows: &[Cdr]) -> Result<(), Error> {
+    let mut requests: BTreeMap<&str, BTreeMap<u32, Vec<Record>>> = BTreeMap::new();
     for row in rows {
         let (key, mut value) = (row.id().as_bytes(), Vec::with_capacity(MESSAGE_BYTES));
         write_json(row, &mut value)?;
-        let record = Record { key: Some(key.to_vec()), value: Some(value), headers: BTreeMap::new(), timestamp };
-        messages[crc32fast::hash(key) as usize % partitions.len()].push(record);
+        let partition = crc32fast::hash(key) % leaders.addresses.len() as u32;
+        let record = Record {
+            key: Some(key.to_vec()),
+            value: Some(value),
+            headers: Vec::new(),
+            timestamp_delta: 0,
+            offset_delta: 0,
+        };
+        requests.entry(&leaders.addresses[partition as usize]).or_default().entry(partition).or_default().push(record);
     }
-    // All requests are sent at once, because each response can wait 40 ms for a delayed ACK.
-    let mut requests = Vec::new();
-    for (partition, mut messages) in partitions.iter().zip(messages) {
-        while !messages.is_empty() {
-            let part: Vec<Record> = messages.drain(..MESSAGES.min(messages.len())).collect();
-            requests.push(partition.produce(part, Compression::NoCompression));
-        }
-    }
-    let results = futures_util::future::join_all(requests).await;
-    results.into_iter().try_for_each(|result| result.map(drop).map_err(|error| classify(&error)))
-}
-
-fn classify(error: &ClientError) -> Error {
-    use ProtocolError::{InvalidRecord, MessageTooLarge, RecordListTooLarge};
-    let is_of_row = matches!(
-        error,
-        ClientError::ServerError { protocol_error: MessageTooLarge | RecordListTooLarge | InvalidRecord, .. }
-    );
-    if is_of_row { Error::Invalid(error.to_string()) } else { unavailable(error) }
+    let sends = leaders.by_address.iter_mut().filter_map(|(address, broker)| {
+        let partitions = requests.remove(address.as_str())?;
+        Some(async move {
+            sleep_until(broker.throttled_until).await;
+            broker.produce(topic, partitions).await
+        })
+    });
+    futures_util::future::join_all(sends).await.into_iter().collect()
 }
